@@ -14,7 +14,7 @@ Prints:
 import asyncio
 import sys
 
-from flo import FloClient, KVIncrOptions
+from flo import FloClient
 
 TASKS = 10
 VISITS = 100
@@ -39,7 +39,7 @@ async def main(endpoints: str = "localhost:9000,localhost:9001,localhost:9002") 
         different = {number for each in answers for number in each}
         print("every answer was another number:", len(different) == TASKS * VISITS)
 
-        counter = await client.kv.incr("visits", KVIncrOptions(delta=-10))
+        counter = await client.kv.incr("visits", -10)
         print(counter.value, "after taking ten away")
 
 

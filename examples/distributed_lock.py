@@ -18,7 +18,7 @@ Prints:
 import asyncio
 import sys
 
-from flo import ConflictError, FloClient, LockLostError, PutOptions
+from flo import ConflictError, FloClient, LockLostError
 
 REPORT = "report"
 
@@ -29,9 +29,10 @@ async def write_report(client: FloClient, author: str, token: int) -> bool:
         found = await client.kv.get(REPORT)
         if found is not None and int(found.value.split()[0]) > token:
             return False
-        only_if = PutOptions(cas_version=found.version if found else 0)
         try:
-            await client.kv.put(REPORT, f"{token} {author}", only_if)
+            await client.kv.put(
+                REPORT, f"{token} {author}", cas_version=found.version if found else 0
+            )
         except ConflictError:
             continue
         return True

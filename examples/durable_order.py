@@ -16,7 +16,7 @@ import logging
 import sys
 from dataclasses import dataclass
 
-from flo import App, Context, FloClient, GetOptions, NonRetryableError, RunFailedError
+from flo import App, Context, FloClient, NonRetryableError, RunFailedError
 
 app = App("shop", edition=2)
 
@@ -61,7 +61,7 @@ async def place_orders(client: FloClient) -> None:
     run = await client.start(fulfil, Order("7", 100))
     await run.send("approval", True)
     print("approved:", await run.result(timeout="1m"))
-    stored = await client.kv.get("label:7", GetOptions(wait_ms="1m"))
+    stored = await client.kv.get("label:7", wait="1m")
     print("the outbox has stored:", stored.value.decode() if stored else None)
 
     run = await client.start(fulfil, Order("8", 250))

@@ -15,11 +15,8 @@ import sys
 
 from flo import (
     FloClient,
-    StreamAppendOptions,
     StreamContext,
-    StreamGroupReadOptions,
     StreamID,
-    StreamReadOptions,
 )
 
 STREAM = "orders"
@@ -27,7 +24,7 @@ STREAM = "orders"
 
 async def append(client: FloClient, what: bytes) -> StreamID:
     headers = {"by": "Ada"}
-    return (await client.stream.append(STREAM, what, StreamAppendOptions(headers=headers))).id
+    return (await client.stream.append(STREAM, what, headers=headers)).id
 
 
 async def bill(client: FloClient) -> None:
@@ -47,8 +44,7 @@ async def bill(client: FloClient) -> None:
 
 async def audit(client: FloClient) -> None:
     """A second group has its own place in the stream, and begins with the first record."""
-    options = StreamGroupReadOptions(count=100)
-    taken = await client.stream.group_read(STREAM, "audit", "auditor-1", options)
+    taken = await client.stream.group_read(STREAM, "audit", "auditor-1", count=100)
     for record in taken.records:
         print("audit:", record.payload.decode())
     await client.stream.group_ack(STREAM, "audit", [record.id for record in taken.records])
@@ -56,7 +52,7 @@ async def audit(client: FloClient) -> None:
 
 async def follow(client: FloClient, after: StreamID) -> None:
     """Without a group: each program that follows gets every record, and remembers its place."""
-    async for record in client.stream.follow(STREAM, StreamReadOptions(start=after.next())):
+    async for record in client.stream.follow(STREAM, start=after.next()):
         print("live:", record.payload.decode())
         if record.payload == b"sent":
             return

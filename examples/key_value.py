@@ -14,7 +14,7 @@ Prints:
 import asyncio
 import sys
 
-from flo import Condition, ConflictError, FloClient, PutOptions
+from flo import Condition, ConflictError, FloClient
 
 
 async def main(endpoints: str = "localhost:9000,localhost:9001,localhost:9002") -> None:
@@ -28,15 +28,15 @@ async def main(endpoints: str = "localhost:9000,localhost:9001,localhost:9002") 
         # Only what nobody has changed since it was read is overwritten.
         seen = await kv.get("user:7")
         if seen is not None:
-            await kv.put("user:7", b"Ada L.", PutOptions(cas_version=seen.version))
+            await kv.put("user:7", b"Ada L.", cas_version=seen.version)
             print("changed by compare and set")
             try:
-                await kv.put("user:7", b"Eve", PutOptions(cas_version=seen.version))
+                await kv.put("user:7", b"Eve", cas_version=seen.version)
             except ConflictError as error:
                 print("too late:", error.code)
 
         try:
-            await kv.put("user:8", b"Bob", PutOptions(condition=Condition.IF_ABSENT))
+            await kv.put("user:8", b"Bob", condition=Condition.IF_ABSENT)
         except ConflictError:
             print("user:8 was there already")
 

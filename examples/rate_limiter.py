@@ -14,7 +14,7 @@ import sys
 import time
 from uuid import uuid4
 
-from flo import FloClient, PutOptions, SerializableTransaction
+from flo import FloClient, SerializableTransaction
 
 WINDOW_S = 60
 # Longer than the window, so that clocks that differ a little do not matter.
@@ -44,7 +44,7 @@ async def allow_both(client: FloClient, limits: dict[str, int], now: float) -> b
         if any(counts[key] >= limit for key, limit in keys.items()):
             return False
         for key, count in counts.items():
-            await txn.put(key, b"%d" % (count + 1), PutOptions(ttl_ms=KEEP_MS))
+            await txn.put(key, b"%d" % (count + 1), ttl=KEEP_MS / 1000)
         return True
 
     return await client.kv.transact(next(iter(keys)), count_all)

@@ -13,7 +13,7 @@ import asyncio
 import sys
 from collections.abc import Awaitable, Callable
 
-from flo import FloClient, NotFoundError, PutOptions
+from flo import FloClient, NotFoundError
 
 
 async def cached(
@@ -24,7 +24,7 @@ async def cached(
     if found is not None:
         return found.value
     value = await load()
-    await client.kv.put(key, value, PutOptions(ttl_ms=ttl_ms))
+    await client.kv.put(key, value, ttl=ttl_ms / 1000)
     return value
 
 
@@ -40,7 +40,7 @@ async def main(endpoints: str = "localhost:9000,localhost:9001,localhost:9002") 
             value = await cached(client, "weather:oslo", 60_000, weather)
             print("Oslo:", value.decode())
 
-        await client.kv.put("session:9", b"token", PutOptions(ttl_ms=60_000))
+        await client.kv.put("session:9", b"token", ttl="1m")
         # Each request of the user lets the session live on. The value and its version stay.
         await client.kv.touch("session:9", 60_000)
         print("the session is there:", await client.kv.exists("session:9"))

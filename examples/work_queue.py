@@ -18,7 +18,7 @@ import sys
 from collections.abc import Callable
 from uuid import uuid4
 
-from flo import EnqueueOptions, FloClient, Message, QueueConfigureOptions
+from flo import FloClient, Message
 
 QUEUE = "orders"
 ORDERS = ({"order": 1, "name": "Ada"}, {"order": 2}, {"order": 3, "name": "Cy"})
@@ -27,8 +27,9 @@ ORDERS = ({"order": 1, "name": "Ada"}, {"order": 2}, {"order": 3, "name": "Cy"})
 async def produce(client: FloClient, batch: str) -> None:
     for order in ORDERS:
         # A producer that died may begin anew: what it had put there already is not stored twice.
-        once = EnqueueOptions(dedup_key=f"{batch}-{order['order']}")
-        await client.queue.enqueue(QUEUE, json.dumps(order).encode(), once)
+        await client.queue.enqueue(
+            QUEUE, json.dumps(order).encode(), dedup_key=f"{batch}-{order['order']}"
+        )
 
 
 async def consume(client: FloClient, handle: Callable[[Message], None]) -> None:
@@ -65,7 +66,7 @@ async def until_empty(client: FloClient, handle: Callable[[Message], None]) -> N
 
 async def main(endpoints: str = "localhost:9000,localhost:9001,localhost:9002") -> None:
     async with FloClient(endpoints, namespace="example-queue") as client:
-        await client.queue.configure(QUEUE, QueueConfigureOptions(max_attempts=3))
+        await client.queue.configure(QUEUE, max_attempts=3)
         # What an earlier run may have left.
         await client.queue.purge(QUEUE)
         await client.queue.dlq_purge(QUEUE)

@@ -42,7 +42,7 @@ _EXPORTS = {
     "flo.exceptions": """BadRequestError BlockTooLongError ConflictError ConnectionFailedError
         CrossShardError FloError GenericServerError IncompleteResponseError InternalServerError
         InvalidChecksumError InvalidEndpointError InvalidMagicError KeyTooLargeError LeaseLostError
-        LockLostError LockNotAcquiredError NamespaceTooLargeError NonRetryableError
+        LockLostError LockNotAcquiredError NamespaceTooLargeError NonRetryableError PutManyError
         NoSuchTransactionError NotConnectedError NotFoundError OverloadedError PayloadTooLargeError
         ProtocolError RateLimitedError RequestTimeoutError RetryAfterError RunFailedError
         ServerError StepError TableMismatchError TransactionTooLargeError TxnFinishedError
@@ -180,6 +180,7 @@ if TYPE_CHECKING:
         OverloadedError,
         PayloadTooLargeError,
         ProtocolError,
+        PutManyError,
         RateLimitedError,
         RequestTimeoutError,
         RetryAfterError,
@@ -489,6 +490,7 @@ __all__ = [
     "ProjectionOperations",
     "ProtocolError",
     "Published",
+    "PutManyError",
     "PutOptions",
     "PutResult",
     "QueueConfigureOptions",

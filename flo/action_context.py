@@ -4,8 +4,9 @@ import asyncio
 import json
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar, cast
 
+from flo._codec.payloads import construct, parse
 from flo._validation.checks import block_ms_of, number_of, within
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ValidationError
@@ -69,7 +70,7 @@ class ActionContext:
         Raises:
             ValueError: The input is not valid JSON.
         """
-        return json.loads(self.payload)
+        return parse(self.payload)
 
     def into(self, cls: Callable[..., _T]) -> _T:
         """Parses the run's input as JSON, and builds an object from it.
@@ -81,8 +82,7 @@ class ActionContext:
         Raises:
             ValueError: The input is not valid JSON.
         """
-        value = self.json()
-        return cls(**value) if isinstance(value, dict) else cls(value)
+        return cast(_T, construct(self.payload, cls))
 
     @staticmethod
     def to_bytes(value: object) -> bytes:

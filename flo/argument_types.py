@@ -1,7 +1,7 @@
 """What arguments and options accept, beside plain numbers and bytes."""
 
 from datetime import timedelta
-from typing import Any, TypeAlias
+from typing import TypeAlias
 
 Duration: TypeAlias = float | timedelta | str
 """A length of time: a number in the argument's unit (milliseconds if its name ends in `_ms`), a
@@ -9,7 +9,8 @@ Duration: TypeAlias = float | timedelta | str
 but never down to 0.
 """
 
-Payload: TypeAlias = bytes | bytearray | memoryview | str | dict[str, Any] | list[Any]
-"""The data of a key, message or record. Bytes are stored unchanged, text as UTF-8, and a dict or
-list as compact JSON. Reads always return bytes.
+Payload: TypeAlias = object
+"""The data of a key, message or record. Bytes are stored unchanged, and text as UTF-8. Whatever
+else a function can store, such as a number, dict, dataclass or pydantic model, is stored as compact
+JSON. Results have the bytes, and decode them with `text()`, `json()` and `into(Type)`.
 """

@@ -80,6 +80,28 @@ class NonRetryableError(FloError):
     """Raise this in a handler or function to fail without retries. The client never raises it."""
 
 
+class PutManyError(FloError):
+    """`kv.put_many` has stored only a part of its items.
+
+    Attributes:
+        attempted: The first so many items are stored, except those in `errors`. Later ones were
+            not sent.
+        errors: The error of each key that has failed, with its own `outcome`.
+    """
+
+    def __init__(self, attempted: int, errors: dict[str | bytes, FloError]) -> None:
+        key, first = next(iter(errors.items()))
+        unapplied = sum(each.outcome == "not_applied" for each in errors.values())
+        super().__init__(
+            f"put_many stopped after {attempted} items, of which {len(errors)} failed; "
+            f"{key[:64]!r}: {first}",
+            outcome="not_applied" if unapplied == attempted else "unknown",
+            retryable=all(each.retryable for each in errors.values()),
+        )
+        self.attempted = attempted
+        self.errors = errors
+
+
 class UpcastError(FloError):
     """An event cannot be converted to its latest version: an upcaster is missing or has failed."""
 

@@ -2,17 +2,26 @@
 
 import asyncio
 import json
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import TypeVar, cast
+from typing import TypeVar, Unpack, cast
 
+from flo._kv_batches import BatchWriter
 from flo._kv_reads import KeyReader
 from flo._kv_transact import Attempts
 from flo._kv_watch import START, KeyWatcher, places_after
 from flo._rpc.caller import RpcCaller
 from flo._util.counters import marked
-from flo._validation.checks import options_of, whole
-from flo._validation.kv_arguments import cas_of, delta_of, put_with, ttl_of, wait_ms_of
+from flo._validation.checks import whole
+from flo._validation.keywords import merged
+from flo._validation.kv_arguments import (
+    cas_of,
+    delta_of,
+    incr_options,
+    put_with,
+    ttl_of,
+    wait_ms_of,
+)
 from flo._validation.names import (
     encode_key,
     encode_namespace,
@@ -27,6 +36,20 @@ from flo.exceptions import (
     NotFoundError,
     ProtocolError,
     ValidationError,
+)
+from flo.keywords import (
+    DeleteKeywords,
+    ExistsKeywords,
+    ExpireKeywords,
+    GetKeywords,
+    HistoryKeywords,
+    IncrKeywords,
+    MGetKeywords,
+    NamespaceKeyword,
+    PlainPutKeywords,
+    PutKeywords,
+    RangeKeywords,
+    ScanKeywords,
 )
 from flo.kv_serializable import SerializableTransaction
 from flo.kv_txn import Transaction
@@ -99,7 +122,8 @@ class KVOperations:
     A write is durable on a majority of replicas when it returns, and executes exactly once, even if
     the client retries it. Reads see every write that returned before they began, unless they set
     `stale`. Any request can raise a `FloError`, whose `outcome` says whether a write may have been
-    applied. Durations may also be a `timedelta`, or text such as "2s".
+    applied. A duration is a `timedelta`, text such as "2s", or a number: seconds, or milliseconds
+    if its name ends in `_ms`.
 
     Example:
         await client.kv.put("greeting", b"hello")
@@ -116,21 +140,23 @@ class KVOperations:
         options: GetOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[GetKeywords],
     ) -> GetResult | None:
         """Reads a key's value and version.
 
         Args:
             key: The key. Text is encoded as UTF-8.
-            options: `namespace`, `stale`, `wait_ms` and `wait_for`. With `wait_ms`, the call waits
+            options: The keywords as an object.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `namespace`, `stale`, `wait` and `wait_for`. With `wait`, the call waits
                 until the key exists or, with `WaitFor.CHANGE`, until its version changes. The wait
                 is added to the time limit.
-            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Returns:
             A `GetResult`, or None if the key does not exist or the wait timed out.
 
         Raises:
-            ValidationError: The key is invalid, or `stale` is combined with `wait_ms`.
+            ValidationError: The key is invalid, or `stale` is combined with `wait`.
 
         Example:
             await client.kv.put("user:7", b"Ada")
@@ -138,8 +164,8 @@ class KVOperations:
             print(found.value)  # b'Ada'
         """
         namespace, wait_ms, wait_for_change, stale = self._default_namespace, 0, False, False
-        if options is not None:
-            options = options_of(options, GetOptions)
+        if options is not None or keywords:
+            options = merged(options, GetOptions, keywords)
             namespace = self._namespace(options.namespace)
             wait_ms = wait_ms_of(options.wait_ms)
             wait_for_change = options.wait_for == WaitFor.CHANGE
@@ -170,17 +196,19 @@ class KVOperations:
         options: PutOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[PutKeywords],
     ) -> PutResult:
         """Stores a value under a key.
 
-        A bytearray or memoryview is stored like bytes, and JSON without spaces. Any other type,
-        also inside a dict or list, raises ValidationError.
+        A bytearray or memoryview is stored like bytes, and JSON without spaces. A value that JSON
+        would change, such as a `SecretStr`, raises ValidationError.
 
         Args:
             key: The key. Text is encoded as UTF-8.
-            value: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
-            options: `ttl_ms` (default: no expiry), `condition`, `cas_version` and `namespace`.
+            value: Bytes, text (stored as UTF-8), or any other value (stored as JSON).
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `ttl` (default: no expiry), `condition`, `cas_version` and `namespace`.
 
         Returns:
             A `PutResult` with the key's new `version`.
@@ -191,12 +219,13 @@ class KVOperations:
         Example:
             stored = await client.kv.put("user:7", b"Ada")
             # Only if nobody has written in between:
-            await client.kv.put("user:7", b"Ada L.", PutOptions(cas_version=stored.version))
+            await client.kv.put("user:7", b"Ada L.", cas_version=stored.version)
         """
         value = payload_of(value, "value")
         namespace = self._default_namespace
-        if options is not None:
-            namespace = self._namespace(options_of(options, PutOptions).namespace)
+        if options is not None or keywords:
+            options = merged(options, PutOptions, keywords)
+            namespace = self._namespace(options.namespace)
         encoded = encode_key(namespace, key)
         body = (
             build(KvPut, (namespace, encoded, value, None, False, False, None, None, None))
@@ -218,13 +247,15 @@ class KVOperations:
         options: DeleteOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[DeleteKeywords],
     ) -> bool:
         """Deletes a key.
 
         Args:
             key: The key. Text is encoded as UTF-8.
-            options: `cas_version` (the version that the key must have) and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `cas_version` (the version that the key must have) and `namespace`.
 
         Returns:
             Whether the key existed.
@@ -235,7 +266,7 @@ class KVOperations:
         Example:
             print(await client.kv.delete("user:7"))  # False
         """
-        given = options_of(options, DeleteOptions)
+        given = merged(options, DeleteOptions, keywords)
         namespace = self._namespace(given.namespace)
         encoded = encode_key(namespace, key)
         caller = self._caller()
@@ -253,6 +284,7 @@ class KVOperations:
         options: KVMGetOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[MGetKeywords],
     ) -> list[MGetEntry]:
         """Reads several keys.
 
@@ -261,9 +293,10 @@ class KVOperations:
 
         Args:
             keys: Any number of keys.
-            options: `split` (False refuses what one request cannot hold), `stale` (let any replica
-                respond) and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit of each request in milliseconds. Default: the client's.
+            **keywords: `split` (False refuses what one request cannot hold), `stale` (let any
+                replica respond) and `namespace`.
 
         Returns:
             One `MGetEntry` per key, in the same order. `found` is False for a missing key.
@@ -274,11 +307,90 @@ class KVOperations:
         """
         if not keys:
             return []
-        given = options_of(options, KVMGetOptions)
+        given = merged(options, KVMGetOptions, keywords)
         namespace = self._namespace(given.namespace)
         encoded = [encode_key(namespace, key) for key in keys]
         reader = KeyReader(self._caller(), namespace, timeout_ms, stale=given.stale)
         return await (reader.read_all(encoded) if given.split else reader.read(encoded))
+
+    async def put_many(
+        self,
+        items: Mapping[str, Payload]
+        | Mapping[bytes, Payload]
+        | Iterable[tuple[str | bytes, Payload]],
+        *,
+        timeout_ms: Duration | None = None,
+        **keywords: Unpack[PlainPutKeywords],
+    ) -> int:
+        """Stores any number of keys, up to 512 or 4 MiB at a time. It is not atomic.
+
+        Args:
+            items: A dict, or (key, value) pairs, which are read as they are needed.
+            timeout_ms: Time limit of each put in milliseconds. Default: the client's.
+            **keywords: `ttl` (default: no expiry) and `namespace`.
+
+        Returns:
+            The number of items.
+
+        Raises:
+            PutManyError: A put has failed. The error tells the outcome of each item.
+
+        Example:
+            print(await client.kv.put_many({f"price:{n}": n for n in range(3)}))  # 3
+        """
+        writer = self._batch_writer(timeout_ms, keywords)
+        for batch in writer.batches(items):
+            await writer.write(batch)
+        return writer.count
+
+    async def items(
+        self,
+        prefix: str | bytes = "",
+        *,
+        timeout_ms: Duration | None = None,
+        **keywords: Unpack[RangeKeywords],
+    ) -> AsyncGenerator[MGetEntry, None]:
+        """Yields the keys with a prefix and their values, in byte order, without Redis collections.
+
+        Keys written or deleted meanwhile may or may not appear; every other key appears once.
+
+        Args:
+            prefix: The prefix. Default: all keys.
+            timeout_ms: Time limit of each page in milliseconds. Default: the client's.
+            **keywords: `start` (the first key), `stale` and `namespace`.
+
+        Example:
+            await client.kv.put("stock:tea", 4)
+            async for entry in client.kv.items("stock:"):
+                print(entry.key, entry.into(int))  # stock:tea 4
+        """
+        async for page in self._pages(prefix, timeout_ms, keywords, values=True):
+            for entry in page.entries:
+                if entry.found:
+                    yield entry
+
+    async def keys(
+        self,
+        prefix: str | bytes = "",
+        *,
+        timeout_ms: Duration | None = None,
+        **keywords: Unpack[RangeKeywords],
+    ) -> AsyncGenerator[str, None]:
+        """Yields the keys with a prefix, like `items`, without reading their values.
+
+        Args:
+            prefix: The prefix. Default: all keys.
+            timeout_ms: Time limit of each page in milliseconds. Default: the client's.
+            **keywords: `start` (the first key), `stale` and `namespace`.
+
+        Example:
+            await client.kv.put("stock:tea", 4)
+            async for key in client.kv.keys("stock:"):
+                print(key)  # stock:tea
+        """
+        async for page in self._pages(prefix, timeout_ms, keywords, values=False):
+            for name in page.names:
+                yield name
 
     async def scan(
         self,
@@ -286,32 +398,29 @@ class KVOperations:
         options: ScanOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[ScanKeywords],
     ) -> ScanResult:
-        """Lists one page of keys in byte order, optionally with their values.
+        """Lists one page of keys in byte order, optionally with their values. `items` reads all.
 
         Any page may hold fewer names than `limit`. Keys written or deleted between pages may or may
         not appear; every other key appears exactly once.
 
         Args:
             prefix: List only keys with this prefix. Default: all keys.
-            options: `limit` (1 to 1,024, default 1,024), `cursor`, `values`, `start` (the first
-                key), `stale` and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `limit` (1 to 1,024, default 1,024), `cursor`, `values`, `start` (the first
+                key), `stale` and `namespace`.
 
         Returns:
             A `ScanResult` with `names`, their `entries` if requested, and the next `cursor`.
 
         Example:
-            page = await client.kv.scan("user:")
-            names = page.names
-            while page.cursor is not None:
-                page = await client.kv.scan("user:", ScanOptions(cursor=page.cursor))
-                names += page.names
-
-            page = await client.kv.scan("user:", ScanOptions(values=True, start="user:5"))
-            values = {entry.key: entry.value for entry in page.entries}
+            page = await client.kv.scan("user:", limit=20)
+            if page.has_more:
+                page = await client.kv.scan("user:", limit=20, cursor=page.cursor)
         """
-        given = options_of(options, ScanOptions)
+        given = merged(options, ScanOptions, keywords)
         if not 1 <= given.limit <= V2_SCAN_LIMIT_MAX:
             raise ValidationError(f"scan limit of {given.limit}: must be 1 to {V2_SCAN_LIMIT_MAX}")
         namespace = self._namespace(given.namespace)
@@ -328,9 +437,10 @@ class KVOperations:
     async def incr(
         self,
         key: str | bytes,
-        options: KVIncrOptions | None = None,
+        options: int | KVIncrOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[IncrKeywords],
     ) -> IncrResult:
         """Atomically adds to a signed 64-bit counter, which `counter` reads.
 
@@ -339,8 +449,9 @@ class KVOperations:
 
         Args:
             key: The key. Text is encoded as UTF-8.
-            options: `delta` (default 1, may be negative) and `namespace`.
+            options: The amount to add, or the keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `delta` (default 1, may be negative) and `namespace`.
 
         Returns:
             An `IncrResult` with the new `value` and `version`.
@@ -353,9 +464,9 @@ class KVOperations:
 
         Example:
             print((await client.kv.incr("visits")).value)  # 1
-            print((await client.kv.incr("visits", KVIncrOptions(delta=5))).value)  # 6
+            print((await client.kv.incr("visits", 5)).value)  # 6
         """
-        given = options_of(options, KVIncrOptions)
+        given = incr_options(options, keywords)
         namespace = self._namespace(given.namespace)
         encoded = encode_key(namespace, key)
         delta = delta_of(given.delta)
@@ -375,13 +486,15 @@ class KVOperations:
         options: GetOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[GetKeywords],
     ) -> int | None:
         """Reads a counter that `incr` wrote, without changing it.
 
         Args:
             key: The key. Text is encoded as UTF-8.
-            options: `namespace`, `stale`, `wait_ms` and `wait_for`, as for `get`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `namespace`, `stale`, `wait` and `wait_for`, as for `get`.
 
         Returns:
             The counter's value, or None if the key does not exist.
@@ -393,7 +506,7 @@ class KVOperations:
             await client.kv.incr("logins")
             print(await client.kv.counter("logins"))  # 1
         """
-        found = await self.get(key, options, timeout_ms=timeout_ms)
+        found = await self.get(key, options, timeout_ms=timeout_ms, **keywords)
         if found is None or found.counter is not None:
             return None if found is None else found.counter
         # Written before Flo 0.4.0, which is the first to mark counters.
@@ -412,14 +525,16 @@ class KVOperations:
         options: KVExpireOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[ExpireKeywords],
     ) -> None:
         """Sets or removes a key's time to live, without changing its version.
 
         Args:
             key: The key. Text is encoded as UTF-8.
             ttl_ms: Milliseconds from now until the key expires; 0 removes the expiry.
-            options: `cas_version` (the version that the key must have) and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `cas_version` (the version that the key must have) and `namespace`.
 
         Raises:
             NotFoundError: The key does not exist.
@@ -430,7 +545,7 @@ class KVOperations:
             await client.kv.expire("session:9", 60_000)
         """
         ms = ttl_of(ttl_ms)
-        given = options_of(options, KVExpireOptions)
+        given = merged(options, KVExpireOptions, keywords)
         namespace = self._namespace(given.namespace)
         encoded = encode_key(namespace, key)
         caller = self._caller()
@@ -448,14 +563,16 @@ class KVOperations:
         options: KVExpireOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[ExpireKeywords],
     ) -> None:
         """Sets a key's time to live. Unlike `expire`, it rejects 0.
 
         Args:
             key: The key. Text is encoded as UTF-8.
             ttl_ms: Milliseconds from now until the key expires.
-            options: `cas_version` (the version that the key must have) and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `cas_version` (the version that the key must have) and `namespace`.
 
         Raises:
             ValidationError: `ttl_ms` is 0 or invalid.
@@ -463,13 +580,13 @@ class KVOperations:
             ConflictError: `cas_version` is not the key's version.
 
         Example:
-            await client.kv.put("session:9", b"token", PutOptions(ttl_ms=60_000))
+            await client.kv.put("session:9", b"token", ttl="1m")
             await client.kv.touch("session:9", 60_000)
         """
         ms = ttl_of(ttl_ms)
         if ms == 0:
             raise ValidationError("invalid ttl_ms of 0: use persist to clear a TTL")
-        await self.expire(key, ms, options, timeout_ms=timeout_ms)
+        await self.expire(key, ms, options, timeout_ms=timeout_ms, **keywords)
 
     async def persist(
         self,
@@ -477,23 +594,25 @@ class KVOperations:
         options: KVExpireOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[ExpireKeywords],
     ) -> None:
         """Removes a key's time to live, so that it never expires.
 
         Args:
             key: The key. Text is encoded as UTF-8.
-            options: `cas_version` (the version that the key must have) and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `cas_version` (the version that the key must have) and `namespace`.
 
         Raises:
             NotFoundError: The key does not exist.
             ConflictError: `cas_version` is not the key's version.
 
         Example:
-            await client.kv.put("session:9", b"token", PutOptions(ttl_ms=60_000))
+            await client.kv.put("session:9", b"token", ttl="1m")
             await client.kv.persist("session:9")
         """
-        await self.expire(key, 0, options, timeout_ms=timeout_ms)
+        await self.expire(key, 0, options, timeout_ms=timeout_ms, **keywords)
 
     async def exists(
         self,
@@ -501,19 +620,21 @@ class KVOperations:
         options: KVExistsOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[ExistsKeywords],
     ) -> bool:
         """Returns whether a key exists, without reading its value.
 
         Args:
             key: The key. Text is encoded as UTF-8.
-            options: `stale` (let any replica respond) and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `stale` (let any replica respond) and `namespace`.
 
         Example:
             print(await client.kv.exists("user:7"))  # False
         """
-        namespace = self._namespace(options_of(options, KVExistsOptions).namespace)
-        stale = options is not None and options.stale
+        given = merged(options, KVExistsOptions, keywords)
+        namespace, stale = self._namespace(given.namespace), given.stale
         encoded = encode_key(namespace, key)
         caller = self._caller()
         answer = await caller.call(
@@ -538,7 +659,7 @@ class KVOperations:
             NotFoundError: The key does not exist.
 
         Example:
-            await client.kv.put("session:9", b"token", PutOptions(ttl_ms=60_000))
+            await client.kv.put("session:9", b"token", ttl="1m")
             print(await client.kv.ttl("session:9") > 50_000)  # True
         """
         space = self._namespace(namespace)
@@ -711,6 +832,7 @@ class KVOperations:
         options: HistoryOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[HistoryKeywords],
     ) -> list[VersionEntry]:
         """Reads the latest versions of a key.
 
@@ -720,8 +842,9 @@ class KVOperations:
 
         Args:
             key: The key. Text is encoded as UTF-8.
-            options: `limit` (1 to 65, default 10) and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `limit` (1 to 65, default 10) and `namespace`.
 
         Returns:
             The versions, newest first. Empty if the key was never written.
@@ -729,10 +852,10 @@ class KVOperations:
         Example:
             await client.kv.put("price", b"10")
             await client.kv.put("price", b"12")
-            for entry in await client.kv.history("price", HistoryOptions(limit=5)):
+            for entry in await client.kv.history("price", limit=5):
                 print(entry.version, entry.at_ms, entry.value)
         """
-        given = options_of(options, HistoryOptions)
+        given = merged(options, HistoryOptions, keywords)
         if not 1 <= given.limit <= HISTORY_ENTRIES_MAX:
             raise ValidationError(
                 f"history limit of {given.limit}: must be 1 to {HISTORY_ENTRIES_MAX}"
@@ -760,6 +883,7 @@ class KVOperations:
         options: KVJsonOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[NamespaceKeyword],
     ) -> GetJsonResult[object] | None:
         """Reads part of a JSON document.
 
@@ -771,8 +895,9 @@ class KVOperations:
             key: The key. Text is encoded as UTF-8.
             path: `$` (the whole document), followed by any number of `.field`, `['field']` and
                 `[index]`.
-            options: `namespace` (default: the client's).
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `namespace` (default: the client's).
 
         Returns:
             The parsed `value` and the key's `version`, or None if the key or path does not exist.
@@ -785,7 +910,7 @@ class KVOperations:
             found = await client.kv.json_get("user:7", "$.tags[0]")
             print(found.value)  # new
         """
-        namespace = self._namespace(options_of(options, KVJsonOptions).namespace)
+        namespace = self._namespace(merged(options, KVJsonOptions, keywords).namespace)
         encoded = encode_key(namespace, key)
         caller = self._caller()
         try:
@@ -809,6 +934,7 @@ class KVOperations:
         options: KVJsonOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[NamespaceKeyword],
     ) -> PutResult:
         """Sets part of a JSON document.
 
@@ -820,9 +946,10 @@ class KVOperations:
             key: The key. Text is encoded as UTF-8.
             path: `$` (the whole document), followed by any number of `.field`, `['field']` and
                 `[index]`.
-            json_value: JSON text, or a dict or list to encode as JSON.
-            options: `namespace` (default: the client's).
+            json_value: JSON text, or any other value to encode as JSON.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `namespace` (default: the client's).
 
         Returns:
             A `PutResult` with the key's new `version`.
@@ -837,7 +964,7 @@ class KVOperations:
             await client.kv.json_set("user:7", "$.tags", '["new"]')
         """
         document = payload_of(json_value, "json_value")
-        namespace = self._namespace(options_of(options, KVJsonOptions).namespace)
+        namespace = self._namespace(merged(options, KVJsonOptions, keywords).namespace)
         encoded = encode_key(namespace, key)
         caller = self._caller()
         stored = await caller.call(
@@ -855,6 +982,7 @@ class KVOperations:
         options: KVJsonOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[NamespaceKeyword],
     ) -> PutResult | None:
         """Deletes part of a JSON document. The default path, `$`, deletes the key.
 
@@ -862,8 +990,9 @@ class KVOperations:
             key: The key. Text is encoded as UTF-8.
             path: `$` (the whole document), followed by any number of `.field`, `['field']` and
                 `[index]`.
-            options: `namespace` (default: the client's).
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `namespace` (default: the client's).
 
         Returns:
             A `PutResult` with the new `version`, or None if the key was deleted.
@@ -876,7 +1005,7 @@ class KVOperations:
             await client.kv.json_del("user:7", "$.age")
             print((await client.kv.json_get("user:7")).value)  # {'name': 'Ada'}
         """
-        namespace = self._namespace(options_of(options, KVJsonOptions).namespace)
+        namespace = self._namespace(merged(options, KVJsonOptions, keywords).namespace)
         encoded = encode_key(namespace, key)
         caller = self._caller()
         left = await caller.call(
@@ -1009,6 +1138,30 @@ class KVOperations:
         return Transaction(
             self._caller, self._default_namespace, partition, opened, is_resumed=True
         )
+
+    def _batch_writer(self, timeout_ms: Duration | None, keywords: PlainPutKeywords) -> BatchWriter:
+        options = merged(None, PutOptions, keywords) if keywords else None
+        return BatchWriter(partial(self.put, options=options, timeout_ms=timeout_ms))
+
+    async def _pages(
+        self,
+        prefix: str | bytes,
+        timeout_ms: Duration | None,
+        keywords: RangeKeywords,
+        *,
+        values: bool,
+    ) -> AsyncGenerator[ScanResult, None]:
+        if unknown := keywords.keys() - RangeKeywords.__optional_keys__:
+            raise TypeError(
+                f"unexpected keyword argument {min(unknown)!r}: use start, stale, namespace"
+            )
+        options = merged(ScanOptions(values=values), ScanOptions, keywords)
+        while True:
+            page = await self.scan(prefix, options, timeout_ms=timeout_ms)
+            yield page
+            if page.cursor is None:
+                return
+            options.cursor = page.cursor
 
     def _attempts(self, routing_key: str | bytes, timeout_ms: Duration | None) -> Attempts:
         return Attempts(self._caller, self._default_namespace, routing_key, timeout_ms)

@@ -1,12 +1,12 @@
 """The transaction that `client.kv.transact` passes to its function."""
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeAlias
+from typing import TypeAlias, Unpack
 
 from flo._kv_read_set import Read, ReadSet
 from flo._rpc.caller import RpcCaller
 from flo._util.counters import marked
-from flo._validation.checks import options_of
+from flo._validation.keywords import merged
 from flo._validation.kv_arguments import delta_of, put_with, ttl_of
 from flo._validation.names import decode_key, encode_key
 from flo._validation.payloads import payload_of
@@ -21,6 +21,7 @@ from flo.exceptions import (
 )
 from flo.functions._store.gateway import Gateway
 from flo.functions.outbox import ROOM_BYTES, Outbox, UnsentMessages
+from flo.keywords import TtlKeyword
 from flo.types import GetResult, MGetEntry, PutOptions
 from flo.wire.counters import COUNTER_BYTES, is_text, number_of
 from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvPut
@@ -143,14 +144,19 @@ class SerializableTransaction:
         return await self.get(key) is not None
 
     async def put(
-        self, key: str | bytes, value: Payload, options: PutOptions | None = None
+        self,
+        key: str | bytes,
+        value: Payload,
+        options: PutOptions | None = None,
+        **keywords: Unpack[TtlKeyword],
     ) -> None:
         """Stores a value when the transaction commits.
 
         Args:
             key: A key in the transaction's partition.
-            value: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
-            options: `ttl_ms` (default: no expiry).
+            value: Bytes, text (stored as UTF-8), or any other value (stored as JSON).
+            options: The keywords as an object.
+            **keywords: `ttl` (default: no expiry).
 
         Raises:
             ValidationError: `condition` or `cas_version` is set. Read the key and test it instead.
@@ -159,10 +165,11 @@ class SerializableTransaction:
             await client.kv.transact("{a}", lambda txn: txn.put("{a}1", b"one"))
         """
         encoded, value = self._key(key), payload_of(value, "value")
-        if options is None:
+        if options is None and not keywords:
             self._add(build(KvPut, (self._namespace, encoded, value, *_NO_OPTIONS)))
             return
-        namespace = options_of(options, PutOptions).namespace
+        options = merged(options, PutOptions, keywords)
+        namespace = options.namespace
         if namespace is not None and namespace.encode() != self._namespace:
             raise ValidationError(
                 f"namespace {namespace!r} cannot be used: a transaction has one namespace, here "

@@ -11,12 +11,12 @@ its partition changes.
 from collections.abc import Callable
 from contextlib import suppress
 from types import TracebackType
-from typing import NoReturn, TypeVar, cast
+from typing import NoReturn, TypeVar, Unpack, cast
 
 from flo._rpc.call import CommitRetryState
 from flo._rpc.caller import RpcCaller
 from flo._util.counters import marked
-from flo._validation.checks import options_of
+from flo._validation.keywords import merged
 from flo._validation.kv_arguments import cas_of, delta_of, put_with, ttl_of
 from flo._validation.names import encode_key
 from flo._validation.payloads import payload_of
@@ -32,6 +32,7 @@ from flo.exceptions import (
 )
 from flo.functions._store.gateway import Gateway
 from flo.functions.outbox import Outbox, UnsentMessages
+from flo.keywords import DeleteKeywords, ExpireKeywords, PutKeywords
 from flo.types import (
     DeleteOptions,
     GetResult,
@@ -107,13 +108,15 @@ class Transaction:
         key: str | bytes,
         value: Payload,
         options: PutOptions | None = None,
+        **keywords: Unpack[PutKeywords],
     ) -> PutResult:
         """Stores a value when the transaction commits.
 
         Args:
             key: A key in the transaction's partition.
-            value: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
-            options: `ttl_ms` (default: no expiry), `condition` and `cas_version`.
+            value: Bytes, text (stored as UTF-8), or any other value (stored as JSON).
+            options: The keywords as an object.
+            **keywords: `ttl` (default: no expiry), `condition` and `cas_version`.
 
         Returns:
             A `PutResult` with version 0, since the commit assigns the version.
@@ -130,7 +133,7 @@ class Transaction:
             self._namespace,
             self._key(key),
             payload_of(value, "value"),
-            self._here(options_of(options, PutOptions)),
+            self._here(merged(options, PutOptions, keywords)),
         )
         await self._write(body._replace(txn=self._id))
         return PutResult(0)
@@ -159,18 +162,24 @@ class Transaction:
             return None
         return marked(GetResult(value, version), is_counter=is_counter)
 
-    async def delete(self, key: str | bytes, options: DeleteOptions | None = None) -> None:
+    async def delete(
+        self,
+        key: str | bytes,
+        options: DeleteOptions | None = None,
+        **keywords: Unpack[DeleteKeywords],
+    ) -> None:
         """Deletes a key when the transaction commits.
 
         Args:
             key: A key in the transaction's partition.
-            options: `cas_version`, the version that the key must have.
+            options: The keywords as an object.
+            **keywords: `cas_version`, the version that the key must have.
 
         Example:
             async with client.kv.transaction("{a}") as txn:
                 await txn.delete("{a}1")
         """
-        given = self._here(options_of(options, DeleteOptions))
+        given = self._here(merged(options, DeleteOptions, keywords))
         encoded = self._key(key)
         await self._write(
             wire.KvDelete(self._namespace, encoded, cas_of(given.cas_version), txn=self._id)
@@ -192,14 +201,19 @@ class Transaction:
         )
 
     async def expire(
-        self, key: str | bytes, ttl_ms: Duration, options: KVExpireOptions | None = None
+        self,
+        key: str | bytes,
+        ttl_ms: Duration,
+        options: KVExpireOptions | None = None,
+        **keywords: Unpack[ExpireKeywords],
     ) -> None:
         """Sets or removes a key's time to live when the transaction commits.
 
         Args:
             key: A key in the transaction's partition.
             ttl_ms: Milliseconds from the commit until the key expires; 0 removes the expiry.
-            options: `cas_version`, the version that the key must have.
+            options: The keywords as an object.
+            **keywords: `cas_version`, the version that the key must have.
 
         Raises:
             NotFoundError: The key does not exist.
@@ -209,7 +223,7 @@ class Transaction:
                 await txn.put("{a}1", b"one")
                 await txn.expire("{a}1", 60_000)
         """
-        given = self._here(options_of(options, KVExpireOptions))
+        given = self._here(merged(options, KVExpireOptions, keywords))
         encoded = self._key(key)
         cas = cas_of(given.cas_version)
         await self._write(

@@ -2,11 +2,12 @@
 
 from dataclasses import dataclass
 
+from flo._codec.readable import Readable
 from flo.wire.counters import number_of
 
 
 @dataclass(frozen=True, slots=True)
-class KVChange:
+class KVChange(Readable):
     """The latest state of a changed key, yielded by `kv.watch`.
 
     Attributes:
@@ -30,3 +31,8 @@ class KVChange:
     def counter(self) -> int | None:
         """The value as an integer if `incr` wrote it, otherwise None."""
         return number_of(self.value) if self.is_counter and self.value is not None else None
+
+    def _data(self) -> bytes:
+        if self.value is None:
+            raise ValueError("a deletion or marker has no value: check `value` first")
+        return b"%d" % number_of(self.value) if self.is_counter else self.value

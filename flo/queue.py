@@ -5,7 +5,7 @@ import signal
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from functools import partial
 from itertools import zip_longest
-from typing import cast
+from typing import Unpack, cast
 
 from flo._rpc.caller import RpcCaller
 from flo._rpc.retry_loop import persist
@@ -22,6 +22,7 @@ from flo._validation.checks import (
     seqs_of,
     within_if_given,
 )
+from flo._validation.keywords import given_twice, merged
 from flo._validation.names import decode_key, encode_key, encode_namespace, encode_prefix
 from flo._validation.queue_items import item_of, messages_of, page_of, read_cursor, steps_of
 from flo._worker.acks import QueueAcknowledger
@@ -29,6 +30,17 @@ from flo._worker.consuming import LeasedMessageBuffer
 from flo._worker.leases import LEASE_MS
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ServerError, ValidationError
+from flo.keywords import (
+    DequeueKeywords,
+    DlqListKeywords,
+    DlqRequeueKeywords,
+    EnqueueKeywords,
+    NackKeywords,
+    NamespaceKeyword,
+    QueueConfigureKeywords,
+    QueueListKeywords,
+    QueueTouchKeywords,
+)
 from flo.queue_types import (
     AckOptions,
     Delivery,
@@ -91,14 +103,16 @@ class QueueOperations:
         options: EnqueueOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[EnqueueKeywords],
     ) -> MessageSeq:
         """Adds a message to a queue, exactly once.
 
         Args:
             queue: The queue's name.
-            payload: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
-            options: `priority`, `delay_ms`, `dedup_key` and `namespace`.
+            payload: Bytes, text (stored as UTF-8), or any other value (stored as JSON).
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `priority`, `delay`, `dedup_key` and `namespace`.
 
         Returns:
             The message's sequence number. If `dedup_key` matches an earlier message, nothing is
@@ -108,10 +122,10 @@ class QueueOperations:
             RateLimitedError: The queue or its namespace is at its limit.
 
         Example:
-            await client.queue.enqueue("mail", b"urgent", EnqueueOptions(priority=0))
-            await client.queue.enqueue("mail", b"in a minute", EnqueueOptions(delay_ms=60_000))
+            await client.queue.enqueue("mail", b"urgent", priority=0)
+            await client.queue.enqueue("mail", b"in a minute", delay="1m")
         """
-        options = options_of(options, EnqueueOptions)
+        options = merged(options, EnqueueOptions, keywords)
         item = item_of(QueueItem(payload, options.priority, options.delay_ms, options.dedup_key))
         namespace, name = self._place(queue, options.namespace)
         body = wire.QueueEnqueue(namespace, name, *item)
@@ -126,6 +140,7 @@ class QueueOperations:
         options: EnqueueOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[EnqueueKeywords],
     ) -> builtins.list[int]:
         """Adds several messages to a queue.
 
@@ -135,8 +150,9 @@ class QueueOperations:
         Args:
             queue: The queue's name.
             items: Payloads, or `QueueItem` objects with their own settings.
-            options: `namespace`, and the `priority`, `delay_ms` and `dedup_key` of plain payloads.
+            options: The keywords as an object.
             timeout_ms: Time limit of each request in milliseconds. Default: the client's.
+            **keywords: `namespace`, and the `priority`, `delay` and `dedup_key` of plain payloads.
 
         Returns:
             One `MessageSeq` per item, in the same order.
@@ -147,7 +163,7 @@ class QueueOperations:
         Example:
             await client.queue.enqueue_batch("mail", [b"to Ada", b"to Alan"])
         """
-        plain = options_of(options, EnqueueOptions)
+        plain = merged(options, EnqueueOptions, keywords)
         namespace, name = self._place(queue, plain.namespace)
         encoded = [
             item_of(
@@ -176,27 +192,34 @@ class QueueOperations:
         options: DequeueOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[DequeueKeywords],
     ) -> DequeueResult:
         """Leases messages from a queue. Call `ack` for each after processing it.
 
         Args:
             queue: The queue's name.
             count: Maximum number of messages, 1 (default) to 100.
-            options: `block_ms` (wait for the first message; default: no wait), `visibility_ms`
-                (lease duration; default: the queue's) and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `block` (wait for the first message; default: no wait), `visibility` (lease
+                duration; default: the queue's) and `namespace`.
 
         Returns:
             A `DequeueResult`, whose `messages` may be empty.
 
         Example:
-            taken = await client.queue.dequeue("mail", 10, DequeueOptions(block_ms=5000))
+            taken = await client.queue.dequeue("mail", 10, block="5s")
             await client.queue.ack("mail", [message.seq for message in taken.messages])
         """
+        options = merged(options, DequeueOptions, keywords)
         return await self._take(queue, count, options, timeout_ms=timeout_ms)
 
     async def consume(
-        self, queue: str, count: int = 10, options: DequeueOptions | None = None
+        self,
+        queue: str,
+        count: int = 10,
+        options: DequeueOptions | None = None,
+        **keywords: Unpack[DequeueKeywords],
     ) -> AsyncGenerator[Message, None]:
         """Yields a queue's messages one at a time as they arrive. Call `ack` for each.
 
@@ -209,8 +232,9 @@ class QueueOperations:
             queue: The queue's name.
             count: Maximum messages per fetch, 1 to 100 (default 10). No more are fetched than the
                 body can start soon.
-            options: `visibility_ms` (lease duration), `block_ms` (duration of each long poll), both
-                30 s by default, and `namespace`.
+            options: The keywords as an object.
+            **keywords: `visibility` (lease duration), `block` (duration of each long poll), both 30
+                s by default, and `namespace`.
 
         Raises:
             SystemExit: SIGTERM arrived, and the body has finished its message. Only in the main
@@ -222,7 +246,7 @@ class QueueOperations:
                 await client.queue.ack("mail", [message.seq])
                 break
         """
-        options = options_of(options, DequeueOptions)
+        options = merged(options, DequeueOptions, keywords)
         count_of(count)
         lease_ms = lease_ms_of("visibility_ms", options.visibility_ms or LEASE_MS) or LEASE_MS
         block_ms = block_ms_of(options.block_ms) or _FOLLOW_BLOCK_MS
@@ -252,6 +276,7 @@ class QueueOperations:
         options: AckOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[NamespaceKeyword],
     ) -> None:
         """Acknowledges messages, which deletes them.
 
@@ -261,14 +286,15 @@ class QueueOperations:
         Args:
             queue: The queue's name.
             seqs: The `seq` of each message.
-            options: `namespace` (default: the client's).
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `namespace` (default: the client's).
 
         Example:
             taken = await client.queue.dequeue("mail")
             await client.queue.ack("mail", [message.seq for message in taken.messages])
         """
-        acknowledger = self._acknowledger(queue, options_of(options, AckOptions).namespace)
+        acknowledger = self._acknowledger(queue, merged(options, AckOptions, keywords).namespace)
         await acknowledger.report_all(seqs_of(seqs), DeliveryOutcome.DONE, timeout_ms=timeout_ms)
 
     async def nack(
@@ -279,6 +305,7 @@ class QueueOperations:
         *,
         delay_ms: Duration | None = None,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[NackKeywords],
     ) -> None:
         """Releases leased messages for redelivery, or makes them dead letters.
 
@@ -287,16 +314,19 @@ class QueueOperations:
         Args:
             queue: The queue's name.
             seqs: The `seq` of each message.
-            options: `to_dlq` (make them dead letters), `delay_ms` (default 0) and `namespace`.
+            options: The keywords as an object.
             delay_ms: Milliseconds until redelivery. Overrides `options.delay_ms`.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `to_dlq` (make them dead letters), `delay` (default 0) and `namespace`.
 
         Example:
             taken = await client.queue.dequeue("mail")
             await client.queue.nack("mail", [each.seq for each in taken.messages], delay_ms=5000)
         """
-        options = options_of(options, NackOptions)
+        options = merged(options, NackOptions, keywords)
         acknowledger = self._acknowledger(queue, options.namespace)
+        if delay_ms is not None and "delay" in keywords:
+            raise given_twice("delay", "delay_ms")
         given = options.delay_ms if delay_ms is None else delay_ms
         pause_ms = ms_within("delay_ms", given, 0, LEASE_MS_MAX)
         outcome = DeliveryOutcome.DEAD if options.to_dlq else DeliveryOutcome.BACK
@@ -310,6 +340,7 @@ class QueueOperations:
         options: QueueTouchOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[QueueTouchKeywords],
     ) -> None:
         """Extends the leases of messages.
 
@@ -318,15 +349,16 @@ class QueueOperations:
         Args:
             queue: The queue's name.
             seqs: The `seq` of each message.
-            options: `extend_ms` (lease duration from now; default: the queue's) and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `extend` (lease duration from now; default: the queue's) and `namespace`.
 
         Example:
             taken = await client.queue.dequeue("mail")
             leased = [message.seq for message in taken.messages]
-            await client.queue.touch("mail", leased, QueueTouchOptions(extend_ms=60_000))
+            await client.queue.touch("mail", leased, extend="1m")
         """
-        options = options_of(options, QueueTouchOptions)
+        options = merged(options, QueueTouchOptions, keywords)
         acknowledger = self._acknowledger(queue, options.namespace)
         extend_ms = lease_ms_of("extend_ms", options.extend_ms)
         await acknowledger.report_all(
@@ -340,19 +372,21 @@ class QueueOperations:
         options: PeekOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[NamespaceKeyword],
     ) -> DequeueResult:
         """Returns the next messages of a queue without leasing them.
 
         Args:
             queue: The queue's name.
             count: Maximum number of messages, 1 (default) to 100.
-            options: `namespace` (default: the client's).
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `namespace` (default: the client's).
 
         Example:
             print((await client.queue.peek("mail")).messages)
         """
-        namespace, name = self._place(queue, options_of(options, PeekOptions).namespace)
+        namespace, name = self._place(queue, merged(options, PeekOptions, keywords).namespace)
         body = wire.QueuePeek(namespace, name, count_of(count))
         return messages_of(await self._read(body, name, timeout_ms))
 
@@ -362,6 +396,7 @@ class QueueOperations:
         options: DlqListOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[DlqListKeywords],
     ) -> DequeueResult:
         """Lists one page of dead letters, oldest first.
 
@@ -370,14 +405,15 @@ class QueueOperations:
 
         Args:
             queue: The queue's name.
-            options: `limit` (1 to 1,000, default 100), `cursor` and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `limit` (1 to 1,000, default 100), `cursor` and `namespace`.
 
         Example:
             for letter in (await client.queue.dlq_list("mail")).messages:
                 print(letter.seq, letter.delivery_count)
         """
-        options = options_of(options, DlqListOptions)
+        options = merged(options, DlqListOptions, keywords)
         namespace, name = self._place(queue, options.namespace)
         body = wire.QueueDlqPage(
             namespace, name, limit_of(options.limit), read_cursor(options.cursor)
@@ -397,6 +433,7 @@ class QueueOperations:
         options: DlqRequeueOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[DlqRequeueKeywords],
     ) -> int:
         """Moves dead letters back into the queue, with a delivery count of 0.
 
@@ -404,8 +441,9 @@ class QueueOperations:
             queue: The queue's name.
             seqs: The sequence numbers, or None for all dead letters. Numbers that are not dead
                 letters are ignored.
-            options: `delay_ms` (time until delivery, default 0) and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds for each 10,000. Default: the client's.
+            **keywords: `delay` (time until delivery, default 0) and `namespace`.
 
         Returns:
             The number requeued. With `seqs` and no delay, ignored numbers are counted too.
@@ -414,7 +452,7 @@ class QueueOperations:
             letters = (await client.queue.dlq_list("mail")).messages
             await client.queue.dlq_requeue("mail", [letter.seq for letter in letters])
         """
-        options = options_of(options, DlqRequeueOptions)
+        options = merged(options, DlqRequeueOptions, keywords)
         namespace, name = self._place(queue, options.namespace)
         delay_ms = ms_within("delay_ms", options.delay_ms, 0, TTL_MS_MAX)
         asked = None if seqs is None else seqs_of(seqs)
@@ -521,19 +559,24 @@ class QueueOperations:
         return _info(cast(wire.QueueSummary, result))
 
     async def list(
-        self, options: QueueListOptions | None = None, *, timeout_ms: Duration | None = None
+        self,
+        options: QueueListOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+        **keywords: Unpack[QueueListKeywords],
     ) -> QueueListResult:
         """Lists one page of a namespace's queues with their message counts, sorted by name.
 
         Args:
-            options: `prefix`, `limit` (default 100), `cursor` and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `prefix`, `limit` (default 100), `cursor` and `namespace`.
 
         Example:
             for queue in (await client.queue.list()).queues:
                 print(queue.name, queue.ready, queue.leased)
         """
-        options = options_of(options, QueueListOptions)
+        options = merged(options, QueueListOptions, keywords)
         namespace = self._namespace(options.namespace)
         prefix = encode_prefix(namespace, options.prefix, "prefix")
         body = wire.QueueList(namespace, prefix, limit_of(options.limit), options.cursor or b"")
@@ -544,21 +587,24 @@ class QueueOperations:
     async def configure(
         self,
         queue: str,
-        options: QueueConfigureOptions,
+        options: QueueConfigureOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[QueueConfigureKeywords],
     ) -> None:
         """Changes the settings of a queue, and creates it if needed.
 
         Args:
             queue: The queue's name.
-            options: The settings to change.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: The settings to change: `delivery`, `visibility`, `max_attempts`, `backoff`,
+                `max_backoff`.
 
         Example:
-            await client.queue.configure("mail", QueueConfigureOptions(max_attempts=10))
+            await client.queue.configure("mail", max_attempts=10)
         """
-        options = options_of(options, QueueConfigureOptions)
+        options = merged(options, QueueConfigureOptions, keywords)
         namespace, name = self._place(queue, options.namespace)
         delivery = None if options.delivery is None else int(options.delivery)
         body = wire.QueueConfigure(

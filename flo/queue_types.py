@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from enum import IntEnum
 
+from flo._codec.readable import Readable
 from flo.argument_types import Duration, Payload
 
 
@@ -212,7 +213,7 @@ class QueueItem:
 
 
 @dataclass
-class Message:
+class Message(Readable):
     """A message from a queue.
 
     Attributes:
@@ -226,6 +227,9 @@ class Message:
     enqueued_at_ms: int = 0
     delivery_count: int = 0
     priority: int = 0
+
+    def _data(self) -> bytes:
+        return self.payload
 
 
 @dataclass

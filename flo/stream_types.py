@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from enum import IntEnum
 
+from flo._codec.readable import Readable
 from flo.argument_types import Duration, Payload
 from flo.wire.messages.group import GroupMode as GroupMode
 
@@ -93,7 +94,7 @@ class StorageTier(IntEnum):
 
 
 @dataclass
-class StreamRecord:
+class StreamRecord(Readable):
     """A record read from a stream.
 
     Attributes:
@@ -109,6 +110,9 @@ class StreamRecord:
     headers: dict[str, str] | None = None
     partition: int = 0
     lane: int | None = field(default=None, compare=False, repr=False)
+
+    def _data(self) -> bytes:
+        return self.payload
 
 
 @dataclass

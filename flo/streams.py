@@ -3,7 +3,7 @@
 import builtins
 from collections.abc import AsyncGenerator, Callable, Iterable
 from functools import partial
-from typing import cast
+from typing import Unpack, cast
 
 from flo._rpc.caller import RpcCaller
 from flo._rpc.retry_loop import persist
@@ -18,6 +18,7 @@ from flo._validation.checks import (
     retries_of,
     within,
 )
+from flo._validation.keywords import given_twice, merged
 from flo._validation.names import (
     decode_key,
     encode_key,
@@ -44,6 +45,21 @@ from flo._validation.stream_arguments import (
 from flo._worker.acks import GroupAcknowledger
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ServerError, ValidationError
+from flo.keywords import (
+    GroupAckKeywords,
+    GroupConfigureKeywords,
+    GroupCreateKeywords,
+    GroupNackKeywords,
+    GroupReadKeywords,
+    GroupTouchKeywords,
+    NamespaceKeyword,
+    StreamAlterKeywords,
+    StreamAppendKeywords,
+    StreamCreateKeywords,
+    StreamListKeywords,
+    StreamReadKeywords,
+    StreamTrimKeywords,
+)
 from flo.stream_types import (
     FIRST_ID,
     GroupInfo,
@@ -118,25 +134,26 @@ class StreamOperations:
         options: StreamAppendOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[StreamAppendKeywords],
     ) -> StreamAppendResult:
         """Appends a record to a stream, exactly once.
 
         Args:
             stream: The stream's name.
-            payload: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
-            options: `headers`, `partition`, `partition_key`, `dedup_key` and `namespace`.
+            payload: Bytes, text (stored as UTF-8), or any other value (stored as JSON).
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `headers`, `partition`, `partition_key`, `dedup_key` and `namespace`.
 
         Returns:
             A `StreamAppendResult` with the record's `id`. If `dedup_key` matches an earlier record,
             nothing is added: `id` is that record's, and `repeated` is true.
 
         Example:
-            options = StreamAppendOptions(headers={"type": "created"})
-            appended = await client.stream.append("events", b"{}", options)
+            appended = await client.stream.append("events", b"{}", headers={"type": "created"})
             print(appended.id)
         """
-        options = options_of(options, StreamAppendOptions)
+        options = merged(options, StreamAppendOptions, keywords)
         item = StreamItem(payload, options.headers, None, options.dedup_key)
         (first,) = await self._append(stream, [item], options, timeout_ms)
         return StreamAppendResult(first)
@@ -148,6 +165,7 @@ class StreamOperations:
         options: StreamAppendOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[StreamAppendKeywords],
     ) -> builtins.list[StreamID]:
         """Appends several records to a stream.
 
@@ -158,8 +176,10 @@ class StreamOperations:
             stream: The stream's name.
             items: Payloads, or `StreamItem` objects with their own headers, `partition_key` and
                 `dedup_key`.
-            options: `partition`, `partition_key`, `namespace`, and the `headers` of plain payloads.
+            options: The keywords as an object.
             timeout_ms: Time limit of each request in milliseconds. Default: the client's.
+            **keywords: `partition`, `partition_key`, `namespace`, and the `headers` of plain
+                payloads.
 
         Returns:
             The ids of the records, in the same order. For one that its `dedup_key` has skipped, it
@@ -171,7 +191,7 @@ class StreamOperations:
         Example:
             await client.stream.append_batch("events", [b"created", b"paid"])
         """
-        options = options_of(options, StreamAppendOptions)
+        options = merged(options, StreamAppendOptions, keywords)
         if options.dedup_key:
             raise ValidationError(
                 "dedup_key applies to one record: in a batch, pass "
@@ -189,25 +209,26 @@ class StreamOperations:
         options: StreamReadOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[StreamReadKeywords],
     ) -> StreamReadResult:
         """Reads records from a stream, oldest first.
 
         Args:
             stream: The stream's name.
-            options: The range (`start`, `end`, `tail`), `partition`, `count` (default 100),
-                `block_ms` (default: no wait) and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: The range (`start`, `end`, `tail`), `partition`, `count` (default 100),
+                `block` (default: no wait) and `namespace`.
 
         Returns:
             A `StreamReadResult`. Its `records` are empty if the stream does not exist.
 
         Example:
-            page = await client.stream.read("events", StreamReadOptions(count=10))
+            page = await client.stream.read("events", count=10)
             if page.records:
-                rest = StreamReadOptions(start=page.records[-1].id.next())
-                await client.stream.read("events", rest)
+                await client.stream.read("events", start=page.records[-1].id.next())
         """
-        options = options_of(options, StreamReadOptions)
+        options = merged(options, StreamReadOptions, keywords)
         wait_ms = block_ms_of(options.block_ms)
         namespace, name = self._place(stream, options.namespace)
         body = wire.StreamRead(
@@ -223,7 +244,10 @@ class StreamOperations:
         return read_result(await self._read(body, name, timeout_ms, wait_ms))
 
     async def follow(
-        self, stream: str, options: StreamReadOptions | None = None
+        self,
+        stream: str,
+        options: StreamReadOptions | None = None,
+        **keywords: Unpack[StreamReadKeywords],
     ) -> AsyncGenerator[StreamRecord, None]:
         """Yields a stream's records, and then new ones as they are appended.
 
@@ -232,7 +256,8 @@ class StreamOperations:
 
         Args:
             stream: The stream's name.
-            options: As for `read`. `start` is the first id. `tail` yields only records appended
+            options: The keywords as an object.
+            **keywords: As for `read`. `start` is the first id. `tail` yields only records appended
                 after the first request. With `end`, iteration stops when a later record arrives.
 
         Example:
@@ -241,7 +266,7 @@ class StreamOperations:
                 print(record.payload)  # b'created'
                 break
         """
-        given = options_of(options, StreamReadOptions)
+        given = merged(options, StreamReadOptions, keywords)
         block_ms = block_ms_of(given.block_ms) or _FOLLOW_BLOCK_MS
         start, tail = given.start, given.tail
         if tail:
@@ -271,18 +296,22 @@ class StreamOperations:
         options: StreamInfoOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[NamespaceKeyword],
     ) -> StreamInfo:
         """Returns a stream's size and its first and last id; zeros if it does not exist.
 
         Args:
             stream: The stream's name.
-            options: `namespace` (default: the client's).
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `namespace` (default: the client's).
 
         Example:
             print((await client.stream.info("events")).count)
         """
-        namespace, name = self._place(stream, options_of(options, StreamInfoOptions).namespace)
+        namespace, name = self._place(
+            stream, merged(options, StreamInfoOptions, keywords).namespace
+        )
         found = await self._read(wire.StreamInfo(namespace, name), name, timeout_ms)
         first, last, count, size, partitions = cast(wire.StreamInfoResult, found)
         return StreamInfo(count, size, id_of(first), id_of(last), partitions)
@@ -293,14 +322,16 @@ class StreamOperations:
         options: StreamTrimOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[StreamTrimKeywords],
     ) -> StreamTrimResult:
         """Deletes the oldest records of a stream.
 
         Args:
             stream: The stream's name.
-            options: At least one of the limits `before`, `max_len`, `max_age_seconds` and
-                `max_bytes`; also `dry_run` and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: At least one of the limits `before`, `max_len`, `max_age` and `max_bytes`;
+                also `dry_run` and `namespace`.
 
         Returns:
             A `StreamTrimResult` with the number of records `removed`.
@@ -309,9 +340,9 @@ class StreamOperations:
             ValidationError: No limit is set, or a limit is below 1.
 
         Example:
-            await client.stream.trim("events", StreamTrimOptions(max_len=10_000))
+            await client.stream.trim("events", max_len=10_000)
         """
-        options = options_of(options, StreamTrimOptions)
+        options = merged(options, StreamTrimOptions, keywords)
         namespace, name = self._place(stream, options.namespace)
         max_age_s = _age_of(options)
         body = wire.StreamTrim(
@@ -332,6 +363,7 @@ class StreamOperations:
         options: StreamCreateOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[StreamCreateKeywords],
     ) -> None:
         """Creates a stream with several partitions or with retention limits.
 
@@ -339,17 +371,17 @@ class StreamOperations:
 
         Args:
             stream: The stream's name.
-            options: `partitions` (default 1), `max_len`, `max_age_seconds`, `max_bytes` and
-                `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `partitions` (default 1), `max_len`, `max_age`, `max_bytes` and `namespace`.
 
         Raises:
             ConflictError: The stream exists with a different number of partitions.
 
         Example:
-            await client.stream.create("clicks", StreamCreateOptions(partitions=4, max_len=100_000))
+            await client.stream.create("clicks", partitions=4, max_len=100_000)
         """
-        options = options_of(options, StreamCreateOptions)
+        options = merged(options, StreamCreateOptions, keywords)
         namespace, name = self._place(stream, options.namespace)
         partitions = within("partitions", options.partitions, 1, STREAM_PARTITIONS_MAX)
         body = wire.StreamCreate(namespace, name, partitions, retention_of(options))
@@ -358,25 +390,28 @@ class StreamOperations:
     async def alter(
         self,
         stream: str,
-        options: StreamAlterOptions,
+        options: StreamAlterOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[StreamAlterKeywords],
     ) -> None:
         """Changes the retention limits of a stream.
 
         Args:
             stream: The stream's name.
-            options: The new limits. None keeps a limit, and 0 removes it.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: The new limits. None keeps a limit, and 0 removes it: `max_len`, `max_age`,
+                `max_bytes`.
 
         Raises:
             NotFoundError: The stream does not exist.
 
         Example:
             await client.stream.append("events", b"created")
-            await client.stream.alter("events", StreamAlterOptions(max_age_seconds=86_400))
+            await client.stream.alter("events", max_age="1d")
         """
-        options = options_of(options, StreamAlterOptions)
+        options = merged(options, StreamAlterOptions, keywords)
         namespace, name = self._place(stream, options.namespace)
         body = wire.StreamAlter(namespace, name, retention_of(options))
         await self._write(body, name, timeout_ms)
@@ -411,19 +446,24 @@ class StreamOperations:
         return bool(cast(Deleted, result).existed)
 
     async def list(
-        self, options: StreamListOptions | None = None, *, timeout_ms: Duration | None = None
+        self,
+        options: StreamListOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+        **keywords: Unpack[StreamListKeywords],
     ) -> StreamListResult:
         """Lists one page of a namespace's streams, sorted by name.
 
         Args:
-            options: `prefix`, `limit` (default 100), `cursor` and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `prefix`, `limit` (default 100), `cursor` and `namespace`.
 
         Example:
             for stream in (await client.stream.list()).streams:
                 print(stream.name, stream.count)
         """
-        options = options_of(options, StreamListOptions)
+        options = merged(options, StreamListOptions, keywords)
         namespace = self._namespace(options.namespace)
         prefix = encode_prefix(namespace, options.prefix, "prefix")
         body = wire.StreamList(namespace, prefix, limit_of(options.limit), options.cursor or b"")
@@ -445,6 +485,7 @@ class StreamOperations:
         options: StreamGroupReadOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[GroupReadKeywords],
     ) -> StreamReadResult:
         """Reads records as a consumer of a group: first redeliveries, then new records.
 
@@ -454,18 +495,19 @@ class StreamOperations:
             stream: The stream's name.
             group: The consumer group's name.
             consumer: The consumer's name within the group.
-            options: `count` (default 100), `block_ms` (default: no wait) and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `count` (default 100), `block` (default: no wait) and `namespace`.
 
         Returns:
             A `StreamReadResult`, whose `records` may be empty.
 
         Example:
-            options = StreamGroupReadOptions(count=10, block_ms=5000)
-            taken = await client.stream.group_read("events", "billing", "worker-1", options)
+            taken = await client.stream.group_read("events", "billing", "worker-1", block="5s")
             done = [record.id for record in taken.records]
             await client.stream.group_ack("events", "billing", done)
         """
+        options = merged(options, StreamGroupReadOptions, keywords)
         return await self._group_take((stream, group, consumer), options, timeout_ms=timeout_ms)
 
     async def group_ack(
@@ -476,6 +518,7 @@ class StreamOperations:
         options: StreamGroupAckOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[GroupAckKeywords],
     ) -> None:
         """Acknowledges records, so that the group does not redeliver them.
 
@@ -486,8 +529,9 @@ class StreamOperations:
             stream: The stream's name.
             group: The consumer group's name.
             ids: The `id` of each record.
-            options: `consumer` (optional) and `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `consumer` (optional) and `namespace`.
 
         Raises:
             NotFoundError: The stream or group does not exist.
@@ -497,7 +541,7 @@ class StreamOperations:
             done = [record.id for record in taken.records]
             await client.stream.group_ack("events", "billing", done)
         """
-        options = options_of(options, StreamGroupAckOptions)
+        options = merged(options, StreamGroupAckOptions, keywords)
         acknowledger = self._group_acknowledger(stream, group, options.consumer, options.namespace)
         await acknowledger.report_all(ids_of(ids), DeliveryOutcome.DONE, timeout_ms=timeout_ms)
 
@@ -510,6 +554,7 @@ class StreamOperations:
         *,
         delay_ms: Duration | None = None,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[GroupNackKeywords],
     ) -> None:
         """Releases pending records for redelivery.
 
@@ -520,16 +565,19 @@ class StreamOperations:
             stream: The stream's name.
             group: The consumer group's name.
             ids: The `id` of each record.
-            options: `consumer`, `delay_ms` (default 0) and `namespace`.
+            options: The keywords as an object.
             delay_ms: Milliseconds until redelivery. Overrides `options.delay_ms`.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `consumer`, `delay` (default 0) and `namespace`.
 
         Example:
             taken = await client.stream.group_read("events", "billing", "worker-1")
             failed = [record.id for record in taken.records]
             await client.stream.group_nack("events", "billing", failed, delay_ms=5000)
         """
-        options = options_of(options, StreamGroupNackOptions)
+        options = merged(options, StreamGroupNackOptions, keywords)
+        if delay_ms is not None and "delay" in keywords:
+            raise given_twice("delay", "delay_ms")
         given = options.delay_ms if delay_ms is None else delay_ms
         pause_ms = ms_within("delay_ms", given, 0, LEASE_MS_MAX)
         acknowledger = self._group_acknowledger(stream, group, options.consumer, options.namespace)
@@ -545,6 +593,7 @@ class StreamOperations:
         options: StreamGroupTouchOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[GroupTouchKeywords],
     ) -> None:
         """Extends the ack timeout of pending records.
 
@@ -554,16 +603,17 @@ class StreamOperations:
             stream: The stream's name.
             group: The consumer group's name.
             ids: The `id` of each record.
-            options: `extend_ms` (from now; default: the group's ack timeout), `consumer` and
-                `namespace`.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `extend` (from now; default: the group's ack timeout), `consumer` and
+                `namespace`.
 
         Example:
             taken = await client.stream.group_read("events", "billing", "worker-1")
             slow = [record.id for record in taken.records]
             await client.stream.group_touch("events", "billing", slow)
         """
-        options = options_of(options, StreamGroupTouchOptions)
+        options = merged(options, StreamGroupTouchOptions, keywords)
         extend_ms = ms_within_if_given("extend_ms", options.extend_ms, 0, LEASE_MS_MAX)
         acknowledger = self._group_acknowledger(stream, group, options.consumer, options.namespace)
         await acknowledger.report_all(
@@ -581,6 +631,7 @@ class StreamOperations:
         options: StreamGroupReadOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[NamespaceKeyword],
     ) -> StreamClaimResult:
         """Transfers pending records to a consumer.
 
@@ -595,8 +646,9 @@ class StreamOperations:
                 milliseconds ago. 0 returns only this consumer's own.
             start_id: The first id to consider. Default: the start of the stream.
             count: Maximum number of records, 1 to 1,000 (default 100).
-            options: Only `namespace` is used.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: Only `namespace` is used.
 
         Returns:
             One page of `records`. Pass `next_cursor` as `start_id` until `done` is True.
@@ -605,7 +657,9 @@ class StreamOperations:
             claimed = await client.stream.group_claim("events", "billing", "worker-2", 60_000)
             print(len(claimed.records), claimed.done)
         """
-        namespace, name = self._place(stream, options_of(options, StreamGroupReadOptions).namespace)
+        namespace, name = self._place(
+            stream, merged(options, StreamGroupReadOptions, keywords).namespace
+        )
         idle_ms = ms_within("min_idle_ms", min_idle_ms, 0, LEASE_MS_MAX)
         body = group_wire.GroupClaim(
             namespace,
@@ -626,6 +680,7 @@ class StreamOperations:
         options: StreamGroupReadOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[NamespaceKeyword],
     ) -> builtins.list[PendingEntry]:
         """Lists up to 1,000 records that a group has delivered but that are unacknowledged.
 
@@ -634,14 +689,17 @@ class StreamOperations:
             group: The consumer group's name.
             consumer: List only this consumer's records, from among the group's oldest 10,000.
                 Default: all consumers.
-            options: Only `namespace` is used.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: Only `namespace` is used.
 
         Example:
             for entry in await client.stream.group_pending("events", "billing"):
                 print(entry.id, entry.consumer, entry.delivery_count)
         """
-        namespace, name = self._place(stream, options_of(options, StreamGroupReadOptions).namespace)
+        namespace, name = self._place(
+            stream, merged(options, StreamGroupReadOptions, keywords).namespace
+        )
         who = group_name(consumer, "consumer") if consumer else None
         body = group_wire.GroupPending(namespace, name, group_name(group, "group"), who)
         result = cast(group_wire.PendingList, await self._read(body, name, timeout_ms))
@@ -657,6 +715,7 @@ class StreamOperations:
         options: StreamGroupCreateOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[GroupCreateKeywords],
     ) -> None:
         """Creates a consumer group with its own settings.
 
@@ -665,17 +724,18 @@ class StreamOperations:
         Args:
             stream: The stream's name.
             group: The consumer group's name.
-            options: The group's mode, start position and redelivery settings.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: The group's mode, start position and redelivery settings: `mode`, `start`,
+                `tail`, `ack_timeout`, `max_deliver`, `max_standbys`, `backoff`, `max_backoff`.
 
         Raises:
             ConflictError: The group exists with a different mode.
 
         Example:
-            options = StreamGroupCreateOptions(mode=GroupMode.EXCLUSIVE, max_deliver=3)
-            await client.stream.group_create("events", "ledger", options)
+            await client.stream.group_create("events", "ledger", mode=GroupMode.EXCLUSIVE)
         """
-        options = options_of(options, StreamGroupCreateOptions)
+        options = merged(options, StreamGroupCreateOptions, keywords)
         if options.mode not in _MODES:
             raise ValidationError(f"invalid mode {options.mode!r}: expected a GroupMode")
         namespace, name = self._place(stream, options.namespace)
@@ -696,27 +756,29 @@ class StreamOperations:
         self,
         stream: str,
         group: str,
-        options: StreamGroupConfigureOptions,
+        options: StreamGroupConfigureOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[GroupConfigureKeywords],
     ) -> None:
         """Changes the settings of a consumer group. Its mode cannot be changed.
 
         Args:
             stream: The stream's name.
             group: The consumer group's name.
-            options: The settings to change.
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: The settings to change: `ack_timeout`, `max_deliver`, `max_standbys`,
+                `backoff`, `max_backoff`.
 
         Raises:
             NotFoundError: The stream or group does not exist.
 
         Example:
             await client.stream.group_join("events", "billing", "worker-1")
-            options = StreamGroupConfigureOptions(max_deliver=3, retry_ms=5000)
-            await client.stream.group_configure("events", "billing", options)
+            await client.stream.group_configure("events", "billing", max_deliver=3, backoff="5s")
         """
-        options = options_of(options, StreamGroupConfigureOptions)
+        options = merged(options, StreamGroupConfigureOptions, keywords)
         namespace, name = self._place(stream, options.namespace)
         body = group_wire.GroupConfigure(
             namespace, name, group_name(group, "group"), settings_of(options)
@@ -733,6 +795,7 @@ class StreamOperations:
         options: StreamGroupJoinOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[NamespaceKeyword],
     ) -> None:
         """Adds a consumer to a group, creating the group if needed, as `group_read` also does.
 
@@ -740,13 +803,16 @@ class StreamOperations:
             stream: The stream's name.
             group: The consumer group's name.
             consumer: The consumer's name within the group.
-            options: `namespace` (default: the client's).
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `namespace` (default: the client's).
 
         Example:
             await client.stream.group_join("events", "billing", "worker-1")
         """
-        namespace, name = self._place(stream, options_of(options, StreamGroupJoinOptions).namespace)
+        namespace, name = self._place(
+            stream, merged(options, StreamGroupJoinOptions, keywords).namespace
+        )
         body = group_wire.GroupJoin(
             namespace, name, group_name(group, "group"), group_name(consumer, "consumer")
         )
@@ -760,6 +826,7 @@ class StreamOperations:
         options: StreamGroupJoinOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
+        **keywords: Unpack[NamespaceKeyword],
     ) -> None:
         """Removes a consumer from a group. Records it has not acknowledged stay pending.
 
@@ -767,13 +834,16 @@ class StreamOperations:
             stream: The stream's name.
             group: The consumer group's name.
             consumer: The consumer's name within the group.
-            options: `namespace` (default: the client's).
+            options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            **keywords: `namespace` (default: the client's).
 
         Example:
             await client.stream.group_leave("events", "billing", "worker-1")
         """
-        namespace, name = self._place(stream, options_of(options, StreamGroupJoinOptions).namespace)
+        namespace, name = self._place(
+            stream, merged(options, StreamGroupJoinOptions, keywords).namespace
+        )
         body = group_wire.GroupLeave(
             namespace, name, group_name(group, "group"), group_name(consumer, "consumer")
         )

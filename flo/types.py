@@ -1,9 +1,6 @@
 """Options and results of the operations.
 
-Options are passed as objects, so that operations can get new ones without breaking callers.
-
-Example:
-    await client.kv.put("greeting", b"hello", PutOptions(ttl_ms=60_000))
+An options object holds what a call also takes as keywords (`flo.keywords`).
 
 Durations, such as `ttl_ms`, are numbers in the unit of their name, a `timedelta`, or text such as
 "5m". Every options class has `namespace`, which overrides the client's. A `routing_key` is accepted
@@ -434,6 +431,11 @@ class MGetEntry(MayCount):
     value: bytes
     version: int
     found: bool
+
+    def _data(self) -> bytes:
+        if not self.found:
+            raise ValueError(f"the key {self.key!r} does not exist: check `found` first")
+        return super()._data()
 
 
 @dataclass

@@ -1,10 +1,10 @@
 """What workers are configured with, and what they give to their handlers."""
 
-import json
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias, TypeVar, cast
 
+from flo._codec.payloads import construct, parse
 from flo._validation.checks import block_ms_of, ms_within, number_of, within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
@@ -131,13 +131,12 @@ class DeliveryContext:
         Raises:
             ValueError: The payload is empty or not valid JSON.
         """
-        if not self.payload:
-            raise ValueError("the payload is empty")
-        parsed: object = json.loads(self.payload)
-        return parsed
+        return parse(self.payload)
 
     def into(self, cls: Callable[..., _T]) -> _T:
         """Parses the payload as JSON, and builds an object from it.
+
+        Annotated fields, such as dates and nested classes, are converted if they fit their types.
 
         Args:
             cls: A class or factory. It receives a JSON object's fields as keyword arguments, or any
@@ -146,10 +145,7 @@ class DeliveryContext:
         Raises:
             ValueError: The payload is empty or not valid JSON.
         """
-        value = self.json()
-        if isinstance(value, dict):
-            return cls(**cast(dict[str, object], value))
-        return cls(value)
+        return cast(_T, construct(self.payload, cls))
 
     async def ack(self) -> None:
         """Acknowledges the message now. A later exception in the handler does not undo this.

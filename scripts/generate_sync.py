@@ -72,9 +72,21 @@ CALLS_BACK = {
     "KVOperations.transact": (
         "flo.sync._kv_transact",
         "lambda: self._wrapped._attempts(routing_key, timeout_ms), function",
-    )
+    ),
+    "KVOperations.put_many": (
+        "flo.sync._kv_batches",
+        "self._wrapped._batch_writer(timeout_ms, keywords), items",
+    ),
+    "KVOperations.items": (
+        "flo.sync._kv_batches",
+        "self._wrapped._pages(prefix, timeout_ms, keywords, values=True)",
+    ),
+    "KVOperations.keys": (
+        "flo.sync._kv_batches",
+        "self._wrapped._pages(prefix, timeout_ms, keywords, values=False)",
+    ),
 }
-"""Methods that run a function of the program, which is plain and stays in the caller's thread: the
+"""Methods that do a part of their work in the caller's thread, such as the program's code: the
 module with a function of the method's name, and its arguments after the runner."""
 
 ANY_THREAD = {

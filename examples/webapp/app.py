@@ -15,7 +15,7 @@ from starlette.responses import JSONResponse
 from starlette.routing import Route
 
 import cluster
-from flo import ConflictError, FloClient, FloError, PutOptions
+from flo import ConflictError, FloClient, FloError
 
 READY_TIMEOUT_S = 1.0
 
@@ -77,9 +77,7 @@ async def write_profile(request: Request) -> JSONResponse:
     text = (await request.body()).decode(errors="replace")
     profiles = client_of(request, "profiles").kv
     try:
-        stored = await profiles.put(
-            request.path_params["name"], text.encode(), PutOptions(cas_version=version)
-        )
+        stored = await profiles.put(request.path_params["name"], text.encode(), cas_version=version)
     except ConflictError as error:
         raise HTTPException(412, "somebody else has changed it: read it again") from error
     return JSONResponse({"text": text}, headers={"ETag": f'"{stored.version}"'})

@@ -2,10 +2,11 @@
 
 from typing import TypeVar
 
+from flo._codec.readable import Readable
 from flo.wire.counters import number_of
 
 
-class MayCount:
+class MayCount(Readable):
     """Base class of read results that adds `counter`, which does not affect equality or `repr`."""
 
     value: bytes
@@ -18,6 +19,9 @@ class MayCount:
         Also None for a counter that was last incremented before Flo 0.4.0.
         """
         return number_of(self.value) if self._is_counter else None
+
+    def _data(self) -> bytes:
+        return b"%d" % number_of(self.value) if self._is_counter else self.value
 
 
 _C = TypeVar("_C", bound=MayCount)

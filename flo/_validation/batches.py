@@ -14,7 +14,8 @@ _T = TypeVar("_T")
 
 def items_of(items: Iterable[_T]) -> Iterable[_T]:
     """Refuses a single payload, which would be one item for each letter or key."""
-    if isinstance(items, str | bytes | bytearray | memoryview | dict):
+    is_record = hasattr(items, "model_validate_json") and not hasattr(items, "root")
+    if isinstance(items, str | bytes | bytearray | memoryview | dict) or is_record:
         raise ValidationError("items: expected a list of payloads")
     return items
 

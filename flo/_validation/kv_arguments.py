@@ -1,9 +1,12 @@
 """Checks the arguments of key-value operations before they are sent."""
 
+from collections.abc import Mapping
+
 from flo._validation.checks import block_ms_of, ms_of, whole
+from flo._validation.keywords import given_twice, merged
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
-from flo.types import Condition, PutOptions
+from flo.types import Condition, KVIncrOptions, PutOptions
 from flo.wire.limits import TTL_MS_MAX
 from flo.wire.messages.core import KvPut
 
@@ -42,6 +45,15 @@ def cas_of(version: int | None) -> int | None:
             f"cas_version of {version}: expected the version that a get or a write returned, or 0"
         )
     return version
+
+
+def incr_options(given: object, keywords: Mapping[str, object]) -> KVIncrOptions:
+    """The second argument of `incr` is the amount, or an options object."""
+    if given is None or isinstance(given, KVIncrOptions):
+        return merged(given, KVIncrOptions, keywords)
+    if "delta" in keywords:
+        raise given_twice("delta", "the second argument")
+    return merged(None, KVIncrOptions, {**keywords, "delta": given})
 
 
 def delta_of(delta: int) -> int:

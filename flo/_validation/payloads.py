@@ -1,8 +1,9 @@
 """Converts what callers want to store to bytes."""
 
-import json
-from typing import Any, cast
+from contextlib import suppress
+from typing import cast
 
+from flo._codec.payloads import encode
 from flo.argument_types import Payload
 from flo.exceptions import ValidationError, ValueTooLargeError
 
@@ -23,22 +24,16 @@ def _encoded(given: Payload, what: str) -> bytes:
             return given.encode()
         except UnicodeEncodeError as error:
             raise ValidationError(f"{what} is not valid text: {error.reason}") from error
-    if isinstance(given, dict | list):
-        return _as_json(given, what)
-    try:
-        return bytes(memoryview(given))
-    except TypeError as error:
+    if not isinstance(given, dict | list):
+        with suppress(TypeError):
+            return bytes(memoryview(cast(bytes, given)))
+    if (kind := type(given)).__module__.startswith("flo.") and not isinstance(given, int | dict):
         raise ValidationError(
-            f"the {what} is of type {type(cast(object, given)).__name__}: pass bytes, a str, or a "
-            "dict or list, which is stored as JSON"
-        ) from error
-
-
-def _as_json(given: dict[str, Any] | list[Any], what: str) -> bytes:
+            f"the {what} is a {kind.__name__}: pass the data itself, such as message.payload"
+        )
     try:
-        text = json.dumps(given, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-        return text.encode()
-    except (TypeError, ValueError, RecursionError) as error:
+        return encode(given)
+    except Exception as error:  # Also those of the program's properties and serializers.
         raise ValidationError(
             f"the {what} cannot be stored as JSON: {error}. Convert such parts first, or pass bytes"
         ) from error

@@ -16,12 +16,12 @@ from typing import (
     get_origin,
 )
 
+from flo._codec.converters import fields_of
 from flo._util.annotations import signature_of
 from flo._validation.checks import within, within_if_given
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
 from flo.functions._store.arguments import backoff_ms, span_ms
-from flo.functions._store.converters import fields_of
 from flo.functions._store.event_records import event_name, path_of
 from flo.wire.limits import U32_MAX
 from flo.wire.messages.run_rules import (

@@ -2,12 +2,12 @@
 
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple, Unpack, cast
 
 from flo._validation import queue_items as _queue_items
 from flo._validation import stream_arguments as _stream_forms
-from flo._validation.checks import options_of
-from flo._validation.kv_arguments import delta_of, put_with
+from flo._validation.keywords import merged
+from flo._validation.kv_arguments import delta_of, incr_options, put_with
 from flo._validation.names import encode_key, encode_namespace
 from flo._validation.payloads import payload_of
 from flo.argument_types import Duration, Payload
@@ -23,6 +23,7 @@ from flo.functions._store.gateway import (
 )
 from flo.functions._store.values import text_of
 from flo.functions.app import Function, In
+from flo.keywords import EnqueueKeywords, IncrKeywords, PlainPutKeywords, StreamAppendKeywords
 from flo.queue_types import EnqueueOptions, QueueItem
 from flo.stream_types import StreamAppendOptions, StreamItem
 from flo.types import KVIncrOptions, PutOptions
@@ -147,18 +148,25 @@ class _OutboxWriterBase:
 class KVOutbox(_OutboxWriterBase):
     """Unconditional key-value writes of a transactional outbox, available as `outbox.kv`."""
 
-    def put(self, key: str | bytes, value: Payload, options: PutOptions | None = None) -> None:
+    def put(
+        self,
+        key: str | bytes,
+        value: Payload,
+        options: PutOptions | None = None,
+        **keywords: Unpack[PlainPutKeywords],
+    ) -> None:
         """Stores a value when the outbox is committed.
 
         Args:
             key: The key, in any partition.
-            value: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
-            options: `ttl_ms` and `namespace`.
+            value: Bytes, text (stored as UTF-8), or any other value (stored as JSON).
+            options: The keywords as an object.
+            **keywords: `ttl` and `namespace`.
 
         Raises:
             ValidationError: `condition` or `cas_version` is set.
         """
-        options = options_of(options, PutOptions)
+        options = merged(options, PutOptions, keywords)
         place = self._place(key, "key", options.namespace)
         post = put_with(*place, payload_of(value, "value"), options)
         if post.if_absent or post.if_present or post.cas is not None:
@@ -177,14 +185,20 @@ class KVOutbox(_OutboxWriterBase):
         post = KvDelete(*self._place(key, "key", namespace))
         self._add(unsent_of(f"kv.delete {text_of(post.key)}", post))
 
-    def incr(self, key: str | bytes, options: KVIncrOptions | None = None) -> None:
+    def incr(
+        self,
+        key: str | bytes,
+        options: int | KVIncrOptions | None = None,
+        **keywords: Unpack[IncrKeywords],
+    ) -> None:
         """Adds to a counter when the outbox is committed. Any other value is left unchanged.
 
         Args:
             key: The key, in any partition.
-            options: `delta` (default 1) and `namespace`.
+            options: The amount to add, or the keywords as an object.
+            **keywords: `delta` (default 1) and `namespace`.
         """
-        options = options_of(options, KVIncrOptions)
+        options = incr_options(options, keywords)
         post = KvIncr(*self._place(key, "key", options.namespace), delta_of(options.delta))
         self._add(unsent_of(f"kv.incr {text_of(post.key)}", post).of(options.delta))
 
@@ -192,15 +206,22 @@ class KVOutbox(_OutboxWriterBase):
 class QueueOutbox(_OutboxWriterBase):
     """Queue writes of a transactional outbox, available as `outbox.queue`."""
 
-    def enqueue(self, queue: str, payload: Payload, options: EnqueueOptions | None = None) -> None:
+    def enqueue(
+        self,
+        queue: str,
+        payload: Payload,
+        options: EnqueueOptions | None = None,
+        **keywords: Unpack[EnqueueKeywords],
+    ) -> None:
         """Adds a message to a queue when the outbox is committed.
 
         Args:
             queue: The queue's name.
-            payload: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
-            options: `priority`, `delay_ms`, `dedup_key` and `namespace`.
+            payload: Bytes, text (stored as UTF-8), or any other value (stored as JSON).
+            options: The keywords as an object.
+            **keywords: `priority`, `delay`, `dedup_key` and `namespace`.
         """
-        options = options_of(options, EnqueueOptions)
+        options = merged(options, EnqueueOptions, keywords)
         item = QueueItem(payload, options.priority, options.delay_ms, options.dedup_key)
         namespace, name = self._place(queue, "queue", options.namespace)
         post = QueueEnqueue(namespace, name, *_queue_items.item_of(item))
@@ -211,16 +232,21 @@ class StreamOutbox(_OutboxWriterBase):
     """Stream writes of a transactional outbox, available as `outbox.stream`."""
 
     def append(
-        self, stream: str, payload: Payload, options: StreamAppendOptions | None = None
+        self,
+        stream: str,
+        payload: Payload,
+        options: StreamAppendOptions | None = None,
+        **keywords: Unpack[StreamAppendKeywords],
     ) -> None:
         """Appends a record to a stream when the outbox is committed.
 
         Args:
             stream: The stream's name.
-            payload: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
-            options: `headers`, `partition`, `partition_key`, `dedup_key` and `namespace`.
+            payload: Bytes, text (stored as UTF-8), or any other value (stored as JSON).
+            options: The keywords as an object.
+            **keywords: `headers`, `partition`, `partition_key`, `dedup_key` and `namespace`.
         """
-        options = options_of(options, StreamAppendOptions)
+        options = merged(options, StreamAppendOptions, keywords)
         item = StreamItem(payload, options.headers, None, options.dedup_key)
         (post,) = _stream_forms.appends_of(
             *self._place(stream, "stream", options.namespace),

@@ -7,7 +7,7 @@ from dataclasses import fields, is_dataclass
 from functools import partial
 from typing import Any, NamedTuple, get_origin
 
-from flo.functions._store.converters import ANY, ConverterCache, MismatchError, shape_of
+from flo._codec.converters import ANY, ConverterCache, MismatchError, shape_of
 from flo.jobs._calling import resolved
 from flo.jobs._errors import FlowliDefinitionError, FlowliValidationError, Issue
 

@@ -39,7 +39,7 @@ async def use(client: FloClient) -> None:
         print(found.value.decode(), found.version + 1)
     await client.kv.put("key", bytearray(b"value"), PutOptions(ttl_ms=1))
     await client.kv.put("key", "value")
-    await client.kv.put("key", 5)  # E: arg-type
+    await client.kv.put("key", 5, ttl="1h", cas_version="1")  # E: arg-type
     await client.kv.put(5, b"value")  # E: arg-type
     await client.kv.put("key", b"value", GetOptions())  # E: arg-type
     await client.kv.put("key", b"value", ttl_ms=5)  # E: call-arg
@@ -47,7 +47,7 @@ async def use(client: FloClient) -> None:
     await client.kv.get("key", None, 5)  # E: call-arg
     await client.kv.mget([b"a", "b"])
     await client.kv.mget([1])  # E: list-item
-    await client.kv.incr("key", 5)  # E: arg-type
+    await client.kv.incr("key", "5")  # E: arg-type
     await client.kv.expire("key")  # E: call-arg
     deleted: str = await client.kv.delete("key")  # E: assignment
     PutOptions(condition="if_absent")  # E: arg-type

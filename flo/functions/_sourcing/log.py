@@ -9,11 +9,11 @@ import re
 from collections.abc import AsyncIterator
 from contextlib import suppress
 
+from flo._codec.restoring import MARK_PREFIX, remove_marks
 from flo.functions._store.event_records import Event as Recorded
 from flo.functions._store.event_records import decode_event
 from flo.functions._store.followers import id_after, position_of
 from flo.functions._store.gateway import BLOCK_MS, Gateway
-from flo.functions._store.restoring import MARK_PREFIX, remove_marks
 from flo.functions.event_types import Event
 from flo.wire.limits import READ_LIMIT_MAX
 from flo.wire.messages.stream import (

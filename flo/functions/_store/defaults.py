@@ -13,11 +13,11 @@ from functools import lru_cache
 from typing import Any, NamedTuple, TypeAlias, TypeVar, cast
 from uuid import UUID
 
+from flo._codec import restoring
+from flo._codec.converters import ConverterCache, TypeConverter, converter_of
+from flo._codec.equality import SIMPLE, change_of, is_scalar
+from flo._codec.type_graph import hints_of, reachable
 from flo.exceptions import ValidationError
-from flo.functions._store import restoring
-from flo.functions._store.converters import ConverterCache, TypeConverter, converter_of
-from flo.functions._store.equality import SIMPLE, change_of, is_scalar
-from flo.functions._store.type_graph import hints_of, reachable
 from flo.functions._store.values import Codec
 
 Path: TypeAlias = tuple[str | int, ...]

@@ -9,16 +9,16 @@ from functools import cached_property, lru_cache, partial
 from types import FunctionType, NoneType, SimpleNamespace
 from typing import Any, Generic, TypeVar, cast, get_args, get_origin, get_type_hints
 
-from flo._util.annotations import annotations_of
-from flo.exceptions import ValidationError
-from flo.functions._store.converters import (
+from flo._codec.converters import (
     ANY_BUT_ENUMS,
     ConverterCache,
     MismatchError,
     converter_of,
 )
-from flo.functions._store.equality import change_of
-from flo.functions._store.restoring import MARK_PREFIX, remove_marks
+from flo._codec.equality import change_of
+from flo._codec.restoring import MARK_PREFIX, remove_marks
+from flo._util.annotations import annotations_of
+from flo.exceptions import ValidationError
 from flo.functions._store.value_limits import within_limit
 from flo.wire.run_terms import TEXT_BYTES_MAX
 

@@ -66,6 +66,8 @@ def made(kind: type[FloError]) -> FloError:
         return kind("why", StatusCode(77), reason=Reason.SHARD_BUSY, ran=Ran.YES, retryable=True)
     if issubclass(kind, flo.RunFailedError | flo.StepError):
         return kind("which", error="why")
+    if kind is flo.PutManyError:
+        return kind(2, {"key": ValidationError("why")})
     if kind is flo.RetryAfterError:
         return kind("Thu, 01 Jan 2099 00:00:00 GMT", "why")
     return kind("why", outcome="unknown", retryable=True)
@@ -80,7 +82,7 @@ def call(*, is_write: bool = True, may_have_run: bool = False) -> Call:
 
 class TestTree:
     def test_is_as_large_as_it_should_be(self) -> None:
-        assert len(tree()) == len(set(tree())) == 42
+        assert len(tree()) == len(set(tree())) == 43
 
     @pytest.mark.parametrize("kind", tree())
     def test_each_is_exported_documented_and_states_its_facts(self, kind: type[FloError]) -> None:
@@ -98,7 +100,8 @@ class TestTree:
         for other in (pickle.loads(pickle.dumps(error)), copy.copy(error), copy.deepcopy(error)):
             assert type(other) is kind
             assert (str(other), other.args) == (str(error), error.args)
-            assert vars(other) == vars(error)
+            assert vars(other) | {"errors": None} == vars(error) | {"errors": None}
+            assert repr(vars(other).get("errors")) == repr(vars(error).get("errors"))
 
     def test_subclasses_with_their_own_constructor_survive_too(self) -> None:
         error = copy.copy(_Custom(3, "shop"))

@@ -175,7 +175,7 @@ async def test_what_no_server_takes_is_refused_before_it_is_sent(
         (ValidationError, kv.get("a\0b")),
         (KeyTooLargeError, kv.get("k" * 4089)),
         (ValueTooLargeError, kv.put("key", bytes(BYTES_MAX + 1))),
-        (ValidationError, kv.put("key", 7)),  # type: ignore[arg-type]  # what is tested
+        (ValidationError, kv.put("key", 7j)),
         (ValidationError, kv.put("key", b"", PutOptions(ttl_ms=-1))),
         (BlockTooLongError, kv.get("key", GetOptions(wait_ms=300_001))),
         (ValidationError, kv.get("key", GetOptions(wait_ms=-1))),

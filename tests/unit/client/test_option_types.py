@@ -4,7 +4,7 @@ import dataclasses
 import json
 import math
 from collections.abc import Awaitable, Callable
-from datetime import datetime, timedelta
+from datetime import timedelta
 from typing import Any, Literal, Optional, TypeAlias, cast
 
 import pytest
@@ -265,10 +265,9 @@ async def test_payloads(given: Any, stored: bytes) -> None:
 @pytest.mark.parametrize(
     ("given", "told"),
     [
-        (7, "the value is of type int: pass bytes, a str, or a dict or list"),
-        (None, "the value is of type NoneType"),
-        ((1, 2), "the value is of type tuple"),
-        ({"at": datetime(2026, 1, 1)}, "cannot be stored as JSON: .*datetime"),
+        (1j, "JSON cannot hold a complex"),
+        ({"at": [object()]}, r"cannot be stored as JSON: at \$.at\[0\]"),
+        (flo.Message(1, b""), "the value is a Message: pass the data itself"),
         ([math.nan], "cannot be stored as JSON"),
         ("\ud800", "value is not valid text"),
         (["\ud800"], "cannot be stored as JSON"),

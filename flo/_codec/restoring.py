@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
-from flo.functions._store.equality import SIMPLE, change_of
+from flo._codec.equality import SIMPLE, change_of
 
 INITIALIZED = "@flo.initialized"
 """Of a dataclass: its constructor has changed these fields already, and would do so again."""

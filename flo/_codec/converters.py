@@ -19,9 +19,9 @@ from itertools import repeat
 from types import GenericAlias, NoneType, UnionType
 from typing import Any, NamedTuple, TypeAlias, get_args, get_origin
 
-from flo.functions._store import restoring
-from flo.functions._store.equality import AS_TEXT, change_of
-from flo.functions._store.type_graph import hints_of, is_made_for_pydantic
+from flo._codec import restoring
+from flo._codec.equality import AS_TEXT, change_of
+from flo._codec.type_graph import hints_of, is_made_for_pydantic
 
 Convert: TypeAlias = Callable[[Any], Any]
 

@@ -1,0 +1,1 @@
+"""The JSON form of Python values, for functions, keys, queues and streams."""
