@@ -75,6 +75,7 @@ _CHANGES_OF_21 = [
     "a run can free its concurrency slot during a backoff",
     "a node can move any number of entries to the end of its log",
     "a lease that ends through a freeze or a first crash of the engine costs no attempt",
+    "a commit can have conditions beside the versions of keys",
 ]
 
 LEVELS: tuple[Level, ...] = (
@@ -334,6 +335,9 @@ HANDLER_WRITES: Final = 21
 
 EXCUSED_LEASES: Final = 21
 """From this level on a lease that a freeze or a first crash of the engine ends costs no attempt."""
+
+COMMIT_CONDITIONS: Final = 21
+"""From this level on a commit can have conditions beside the versions of keys."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

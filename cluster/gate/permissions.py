@@ -27,7 +27,7 @@ from flo.wire.messages.group import GroupDlqPurge
 from flo.wire.messages.kv import NamespaceList, NamespaceSet
 from flo.wire.messages.node import ClusterIdentityRequest, NodeListRequest
 from flo.wire.messages.queue import QueueDelete, QueueDlqPurge, QueuePurge
-from flo.wire.messages.run import KvCommitWithOutbox, RunTaskReport, TxnCommitWithOutbox
+from flo.wire.messages.run import KvCommitIf, KvCommitWithOutbox, RunTaskReport, TxnCommitWithOutbox
 from flo.wire.messages.stream import StreamDelete
 from flo.wire.messages.usage import NamespaceSetLimit, NamespaceUsageRead, QueueSetLimits
 from flo.wire.registry import OP_OF_REQUEST
@@ -90,7 +90,7 @@ def _usage(body: NamespaceUsageRead) -> list[Need]:
 
 
 def _with_posts(
-    body: KvCommitWithOutbox | TxnCommitWithOutbox | RunTaskReport | SystemKeysCommit,
+    body: KvCommitWithOutbox | KvCommitIf | TxnCommitWithOutbox | RunTaskReport | SystemKeysCommit,
 ) -> list[Need]:
     """Each change and each post has a namespace of its own."""
     nested: tuple[Any, ...] = (body, *getattr(body, "changes", ()), *body.posts)
@@ -140,6 +140,7 @@ _SPECIAL: Final[dict[type, Callable[[Any], list[Need]]]] = {
     ImportRows: _all_rights,
     EngineTaskPoll: _writes_everywhere,
     KvCommitWithOutbox: _with_posts,
+    KvCommitIf: _with_posts,
     TxnCommitWithOutbox: _with_posts,
     RunTaskReport: _with_posts,
     SystemKeysRead: _system_read,

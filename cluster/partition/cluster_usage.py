@@ -7,11 +7,10 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster.gate.refusals import namespace_full, queue_full
 from cluster.primitives.growth import grown_namespaces
 from cluster.primitives.queue.limits import enqueued_by, refuse_excess
-from cluster.primitives.transaction.layouts import COMMIT_POSTS_AT
+from cluster.primitives.transaction.layouts import COMMIT_POSTS_AT, COMMITS
 from cluster.primitives.usage.weights import ITEM_BYTES
 from cluster.state.commands import CODE_AT, OVER_LIMIT
 from flo.wire.routing import partition_of
-from flo.wire.runs.run_ops import COMMIT
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -108,7 +107,7 @@ class ClusterUsage:
                 refusal = self._admit(partition, quotas, namespace, size, on_credit=on_credit)
                 if refusal is not None:
                     return refusal
-        if command[CODE_AT] == COMMIT and self.full_queues:
+        if command[CODE_AT] in COMMITS and self.full_queues:
             return self._refuse_enqueues(partition, command[COMMIT_POSTS_AT])
         return None
 

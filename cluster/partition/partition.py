@@ -37,6 +37,7 @@ from cluster.partition.waiting import BlockedCalls
 from cluster.partition.waiting_commands import UnansweredCommands
 from cluster.primitives.runs.forecasts import is_limited
 from cluster.primitives.table import SINCE
+from cluster.primitives.transaction.layouts import COMMITS
 from cluster.raft.messages import SNAPSHOT_KINDS, MalformedMessageError
 from cluster.raft.types import InvariantBrokenError, NodeId
 from cluster.state.commands import CODE_AT, NAMES_END, NAMESPACE_AT
@@ -44,7 +45,6 @@ from cluster.state.errors import CorruptState
 from cluster.state.store import verified_reads
 from cluster.util.byte_budget import ByteBudget
 from cluster.util.memory_budget import MemoryBudget
-from flo.wire.runs.run_ops import COMMIT
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -205,7 +205,7 @@ class Partition:
             waiter.on_not_leader(0 if nobody else self.group.leader)
         elif self.applying.disk_full or self.log_too_long:
             waiter.on_result(self.applying.refusal if self.disk_full else (Reason.SHARD_BUSY,))
-        elif (self._reserved.is_active or command[CODE_AT] == COMMIT) and self._reserved.takes(
+        elif (self._reserved.is_active or command[CODE_AT] in COMMITS) and self._reserved.takes(
             command, size, waiter
         ):
             pass

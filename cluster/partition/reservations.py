@@ -13,6 +13,7 @@ from cluster.primitives.transaction.layouts import (
     COMMIT_CHANGES_AT,
     COMMIT_EXPECTED_AT,
     COMMIT_POSTS_AT,
+    COMMITS,
     EXPECTED_VERSION_AT,
     TXN_COMMIT,
 )
@@ -25,7 +26,6 @@ from cluster.state.commands import (
     SESSION_AT,
 )
 from flo.wire.messages.reservations import RESERVED_MS_MAX, RESERVING
-from flo.wire.runs.run_ops import COMMIT
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -198,7 +198,7 @@ def _duration_ms(command: Command) -> int:
     asks for no lock."""
     fields: Any = command
     if (
-        fields[CODE_AT] != COMMIT
+        fields[CODE_AT] not in COMMITS
         or fields[COMMIT_CHANGES_AT]
         or fields[COMMIT_POSTS_AT]
         or not fields[COMMIT_EXPECTED_AT]
@@ -210,7 +210,7 @@ def _duration_ms(command: Command) -> int:
 
 def _expected(command: Command) -> list[_Name]:
     fields: Any = command
-    if fields[CODE_AT] != COMMIT:
+    if fields[CODE_AT] not in COMMITS:
         return []
     return [(namespace, key) for namespace, key, _ in fields[COMMIT_EXPECTED_AT]]
 
@@ -219,7 +219,7 @@ def _written(command: Command) -> list[_Name]:
     fields: Any = command
     if fields[CODE_AT] in _WRITES:
         return [(fields[NAMESPACE_AT], fields[NAME_AT])]
-    if fields[CODE_AT] in (COMMIT, TXN_COMMIT):
+    if fields[CODE_AT] in COMMITS or fields[CODE_AT] == TXN_COMMIT:
         return [
             (each[NESTED_NAMESPACE_AT], each[NESTED_NAME_AT])
             for each in fields[COMMIT_CHANGES_AT]

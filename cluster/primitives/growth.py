@@ -92,7 +92,7 @@ def grown_namespaces(command: Sequence[Any]) -> list[bytes]:
         return sorted({row[ROW_NAMESPACE_AT] for _, row in command[IMPORT_ROWS_AT]})
     if code == run_ops.SYSTEM_COMMIT:
         nested = command[runs.SYSTEM_COMMIT_POSTS_AT]
-    elif code in (TXN_COMMIT, run_ops.COMMIT):
+    elif code in (TXN_COMMIT, run_ops.COMMIT, run_ops.COMMIT_IF):
         nested = _nested_in_commit(command)
     else:
         return [command[NAMESPACE_AT]]
@@ -155,6 +155,7 @@ BY_CONTENT: Final[dict[object, Callable[[Sequence[Any]], int]]] = {
     kv.PUT: _of_put,
     TXN_COMMIT: _of_commit,
     run_ops.COMMIT: _of_commit,
+    run_ops.COMMIT_IF: _of_commit,
     run_ops.SYSTEM_COMMIT: _of_system_commit,
     REDIS_WRITE: _of_redis,
     EFFECTS: _of_effects,

@@ -43,7 +43,7 @@ NEEDS = {
         workflow.get_definition workflow.list_definitions workflow.scan redis.read
         redis.await cluster.export queue.usage namespace.usage""",
     "write": """kv.put kv.delete kv.incr kv.json_set kv.json_delete kv.txn_begin kv.txn_commit
-        kv.txn_rollback kv.expire kv.persist kv.commit kv.txn_commit_posts kv.delete_prefix
+        kv.txn_rollback kv.expire kv.persist kv.commit kv.txn_commit_posts kv.delete_prefix kv.commit_if
         stream.append stream.append_keyed
         stream.trim stream.create stream.alter stream.group_create stream.group_join
         stream.group_leave stream.group_read stream.group_ack stream.group_claim stream.group_nack

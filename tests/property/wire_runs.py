@@ -136,6 +136,9 @@ RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
     run.KvCommitWithOutbox: st.builds(
         run.KvCommitWithOutbox, NS, U16, _EXPECTED, few(_CHANGE), _POSTS
     ),
+    run.KvCommitIf: st.builds(
+        run.KvCommitIf, NS, U16, _EXPECTED, few(_CHANGE), _POSTS, few(st.tuples(U16, NS))
+    ),
     run.TxnCommitWithOutbox: st.builds(run.TxnCommitWithOutbox, NS, U64, _POSTS),
     **{kind: st.builds(kind, NS, *fields) for kind, fields in _OF_ENGINE.items()},
 }

@@ -8,7 +8,7 @@ another leader.
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cluster.levels import ACCESS, BOUNDED_COMMITS
 from cluster.primitives.kv import history, keyspace
@@ -17,7 +17,12 @@ from cluster.primitives.kv.operations import DELETE, EXPIRE, INCR, PUT
 from cluster.primitives.queue.limits import refuse_enqueues
 from cluster.primitives.runs.delivery import carry_out
 from cluster.primitives.runs.refusals import posts_full
-from cluster.primitives.transaction.layouts import COMMIT_CHANGES_AT, COMMIT_TXN_AT
+from cluster.primitives.transaction.conditions import CONDITIONS
+from cluster.primitives.transaction.layouts import (
+    COMMIT_CHANGES_AT,
+    COMMIT_CONDITIONS_AT,
+    COMMIT_TXN_AT,
+)
 from cluster.primitives.transaction.outcomes import CommitOutcome, read_outcome
 from cluster.primitives.transaction.plain import put_all_plain
 from cluster.state.commands import CODE_AT, NESTED_NAME_AT, NESTED_NAMESPACE_AT, STATUS_AT
@@ -52,6 +57,15 @@ _ELSEWHERE: Final[Result] = (
 def commit_keys(context: Context, command: TxnCommitCommand) -> Result:
     """The commit below level 7, which has only changes of keys."""
     return commit(context, (0, 0, 0, 0, command[COMMIT_TXN_AT], command[COMMIT_CHANGES_AT], (), ()))
+
+
+def commit_if(context: Context, command: tuple[Any, ...]) -> Result:
+    """Commits, or returns the refusal of the first condition that does not hold."""
+    for kind, *fields in command[COMMIT_CONDITIONS_AT]:
+        refusal = CONDITIONS[kind].refuse(context, *fields)
+        if refusal is not None:
+            return refusal
+    return commit(context, command[:COMMIT_CONDITIONS_AT])
 
 
 def commit(context: Context, command: CommitCommand) -> Result:

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Final, TypeAlias
 
+from flo.wire.runs.run_ops import COMMIT, COMMIT_IF
+
 TXN_COMMIT = 0x111
 """The commit below level 7; `flo.wire.runs.run_ops.COMMIT` is that of later levels."""
+COMMITS: Final = frozenset((COMMIT, COMMIT_IF))
+"""The commands that begin with the fields of `CommitCommand`."""
 
 OPERATIONS_MAX = 256
 """Operations of one transaction."""
@@ -23,4 +27,6 @@ COMMIT_TXN_AT: Final = 4
 COMMIT_CHANGES_AT: Final = 5
 COMMIT_EXPECTED_AT: Final = 6
 COMMIT_POSTS_AT: Final = 7
+COMMIT_CONDITIONS_AT: Final = 8
+"""Only in `COMMIT_IF`."""
 EXPECTED_VERSION_AT: Final = 2

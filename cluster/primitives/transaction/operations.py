@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, cast
 
 from cluster.gate.refusals import malformed
-from cluster.levels import RUNS
+from cluster.levels import COMMIT_CONDITIONS, RUNS
 from cluster.primitives.operation import Operation
 from cluster.primitives.runs.delivery import POSTS, level_of_posts, refuse_posts, to_posts
-from cluster.primitives.transaction.commands import WRITES, commit, commit_keys
+from cluster.primitives.transaction.commands import WRITES, commit, commit_if, commit_keys
+from cluster.primitives.transaction.conditions import CONDITIONS
 from cluster.primitives.transaction.layouts import (
     COMMIT_CHANGES_AT,
+    COMMIT_CONDITIONS_AT,
     COMMIT_EXPECTED_AT,
     COMMIT_POSTS_AT,
     OPERATIONS_MAX,
@@ -20,20 +22,20 @@ from cluster.state.fields import NAME, U64, CommandListField, ListOf
 from flo.wire.limits import KEY_WITH_NAMESPACE_BYTES_MAX
 from flo.wire.messages.kv import TxnCommitted
 from flo.wire.registry import OP_OF_REQUEST
-from flo.wire.runs.run_ops import COMMIT
+from flo.wire.runs.run_ops import COMMIT, COMMIT_IF
 
 if TYPE_CHECKING:
     from cluster.primitives.operation import Arguments
     from cluster.primitives.view import Result
-    from flo.wire.messages.run import KvCommitWithOutbox
+    from flo.wire.messages.run import KvCommitIf, KvCommitWithOutbox
     from flo.wire.status import Refusal
 
 
-def _slot(body: KvCommitWithOutbox) -> int:
+def _slot(body: KvCommitWithOutbox | KvCommitIf) -> int:
     return body.slot
 
 
-def _refuse_early(body: KvCommitWithOutbox) -> Refusal | None:
+def _refuse_early(body: KvCommitWithOutbox | KvCommitIf) -> Refusal | None:
     for key, _ in body.expected:
         if len(body.namespace) + len(key) > KEY_WITH_NAMESPACE_BYTES_MAX or 0 in key:
             return malformed(
@@ -50,7 +52,7 @@ def _refuse_early(body: KvCommitWithOutbox) -> Refusal | None:
     return refuse_posts(body.posts)
 
 
-def _arguments(body: KvCommitWithOutbox) -> Arguments:
+def _arguments(body: KvCommitWithOutbox | KvCommitIf) -> Arguments:
     changes: list[Arguments] = []
     for change in cast("tuple[Any, ...]", body.changes):
         code = OP_OF_REQUEST[type(change)].code
@@ -59,11 +61,27 @@ def _arguments(body: KvCommitWithOutbox) -> Arguments:
     return 0, tuple(changes), expected, to_posts(body.posts)
 
 
+def _conditions(body: KvCommitIf) -> Arguments:
+    return tuple([(kind, body.namespace, *fields) for kind, *fields in body.conditions])
+
+
+def _refuse_if_early(body: KvCommitIf) -> Refusal | None:
+    if not _CONDITIONS.allows(_conditions(body)):
+        return malformed("a condition of the commit has an unknown kind, or invalid fields")
+    return _refuse_early(body)
+
+
+def _if_arguments(body: KvCommitIf) -> Arguments:
+    return *_arguments(body), _conditions(body)
+
+
 def to_committed(result: Result) -> TxnCommitted:
     return TxnCommitted(cast(int, result[1]), cast(int, result[2]))
 
 
 _CHANGES = CommandListField({code: each.layout for code, each in WRITES.items()}, OPERATIONS_MAX)
+_COMMIT = (U64, _CHANGES, ListOf((NAME, NAME, U64), OPERATIONS_MAX), POSTS)
+_CONDITIONS = CommandListField({kind: it.layout for kind, it in CONDITIONS.items()}, OPERATIONS_MAX)
 
 TRANSACTION_OPERATIONS = (
     Operation(
@@ -72,7 +90,7 @@ TRANSACTION_OPERATIONS = (
     Operation(
         COMMIT,
         "write",
-        (U64, _CHANGES, ListOf((NAME, NAME, U64), OPERATIONS_MAX), POSTS),
+        _COMMIT,
         commit,
         arguments=_arguments,
         answer=to_committed,
@@ -82,5 +100,18 @@ TRANSACTION_OPERATIONS = (
         needs=level_of_posts,
         rows_at=COMMIT_EXPECTED_AT,
         lists_at=(COMMIT_CHANGES_AT, COMMIT_POSTS_AT),
+    ),
+    Operation(
+        COMMIT_IF,
+        "write",
+        (*_COMMIT, _CONDITIONS),
+        commit_if,
+        arguments=_if_arguments,
+        answer=to_committed,
+        early=_refuse_if_early,
+        slot=_slot,
+        level=COMMIT_CONDITIONS,
+        rows_at=COMMIT_EXPECTED_AT,
+        lists_at=(COMMIT_CHANGES_AT, COMMIT_POSTS_AT, COMMIT_CONDITIONS_AT),
     ),
 )

@@ -448,6 +448,21 @@ class KvCommitWithOutbox(NamedTuple):
     posts: tuple[Post, ...] = ()
 
 
+Condition: TypeAlias = tuple[int | bytes, ...]
+"""A kind, and the fields of that kind."""
+
+
+class KvCommitIf(NamedTuple):
+    """A `KvCommitWithOutbox` with further conditions, from level 21 on."""
+
+    namespace: bytes
+    slot: int
+    expected: tuple[ExpectedVersion, ...] = ()
+    changes: tuple[Post, ...] = ()
+    posts: tuple[Post, ...] = ()
+    conditions: tuple[Condition, ...] = ()
+
+
 class TxnCommitWithOutbox(NamedTuple):
     """Commits an open transaction together with posts; answered by `TxnCommitted`."""
 
@@ -458,7 +473,7 @@ class TxnCommitWithOutbox(NamedTuple):
 
 _OfWorkers: TypeAlias = FunctionDefine | RunTaskPoll | RunTaskReport | RunTouch
 _OfCallers: TypeAlias = (
-    RunStart | RunSendSignal | RunControl | KvCommitWithOutbox | TxnCommitWithOutbox
+    RunStart | RunSendSignal | RunControl | KvCommitWithOutbox | KvCommitIf | TxnCommitWithOutbox
 )
 _Reads: TypeAlias = FunctionList | RunGet | RunAwait | RunList
 RunBody: TypeAlias = _OfWorkers | _OfCallers | _Reads

@@ -49,6 +49,7 @@ GET: Final = 0xF048
 AWAIT: Final = 0xF049
 LIST: Final = 0xF04A
 COMMIT: Final = 0xF04B
+COMMIT_IF: Final = 0xF018
 TXN_COMMIT: Final = 0xF04C
 SEND_ONCE: Final = 0xF04D
 SEARCH: Final = 0xF04F
@@ -179,6 +180,7 @@ ROWS: Final[tuple[Op, ...]] = (
     packed_row(SYSTEM_COMMIT, "engine.commit", SLOT_WRITE, shapes.SYSTEM_COMMIT, shapes.COMMITTED),
     packed_row(SECRET_SEAL, "secret.seal", NODE, shapes.SECRET_SEAL, shapes.SECRET_BYTES),
     packed_row(SECRET_OPEN, "secret.open", NODE, shapes.SECRET_OPEN, shapes.SECRET_BYTES),
+    packed_row(COMMIT_IF, "kv.commit_if", SLOT_WRITE, shapes.COMMIT_IF, shapes.COMMITTED),
 )
 
 _NESTED: Final[dict[object, tuple[int, Any]]] = {

@@ -217,6 +217,11 @@ COMMIT: Final = NamedTupleShape(
     changes=ListShape(Shape(), _CHANGES_MAX),
     posts=_POSTS,
 )
+COMMIT_IF: Final = NamedTupleShape(
+    run.KvCommitIf,
+    *COMMIT.shapes,
+    conditions=ListShape(ListShape(Shape(), U8_MAX, least=1), _CHANGES_MAX),
+)
 TXN_COMMIT: Final = NamedTupleShape(
     run.TxnCommitWithOutbox, namespace=_NAMESPACE, txn=_U64, posts=_POSTS
 )

@@ -255,6 +255,7 @@ BODIES: dict[int, Body] = {
     0xF048: run.RunGet(NS, RUN),
     0xF049: run.RunAwait(NS, RUN),
     0xF04A: run.RunList(NS, SLOT, b"f"),
+    0xF018: run.KvCommitIf(NS, SLOT, changes=(KvPut(NS, b"f", b"v"),)),
     0xF04B: run.KvCommitWithOutbox(NS, SLOT, changes=(KvPut(NS, b"f", b"v"),)),
     0xF04C: run.TxnCommitWithOutbox(NS, 0, ()),
     0xF04D: RunSendOnce(NS, RUN, b"m", b"", b"k"),

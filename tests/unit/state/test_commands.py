@@ -45,6 +45,7 @@ OF_RUNS = {
     0xF045: (b"n", b"w", ((RUN, 7),), 0, False),
     0xF046: POSTS[1][1:],
     0xF047: (b"n", RUN, 4, 0, b"patch"),
+    0xF018: (0, POSTS[:1], ((b"n", b"k", 0),), POSTS, ()),
     0xF04B: (0, POSTS[:1], ((b"n", b"k", 0),), POSTS),
     0xF04D: (*POSTS[1][1:], b"key"),
     0xF070: (b"n", 3, b"f", 0, (3, 9, 1, 2, 0, 0, 5, False), b"{}", RULED),
