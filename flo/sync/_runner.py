@@ -22,6 +22,7 @@ from flo._rpc.handler_scope import current_scope
 from flo._util import greenlets
 from flo._util.signals import watching
 from flo._util.system import after_fork, new_forkable_loop
+from flo._util.user_warnings import deferred_warning, warn
 from flo.client import FloClient
 from flo.exceptions import NotConnectedError, WrongLoopError
 
@@ -376,6 +377,8 @@ class Job(Generic[_T]):
 
     def outcome(self) -> _T:
         """Once it is done."""
+        if deferred_warning in self._context:
+            warn(self._context[deferred_warning])
         error = self._error
         if error is None:
             if (scope := self._context.get(current_scope)) is not None:
