@@ -5,7 +5,8 @@ from contextlib import suppress
 from inspect import isawaitable
 from typing import TypeVar
 
-from flo._kv_read_set import Read, ReadSet
+from flo._kv_read_set import ReadSet, split_names
+from flo._kv_txn_routing import TxnRouting
 from flo._rpc.caller import RpcCaller, timeout_s
 from flo._validation.names import decode_key, encode_key
 from flo.argument_types import Duration
@@ -19,7 +20,7 @@ _LAST_SHARE = 0.1
 """Nothing waits for its turn in this last share of the time, where a commit would probably end
 with an unknown outcome."""
 STARVED_S = 0.2
-"""A call reserves its keys when it has spent so long on at least two refused commits."""
+"""A call reserves its keys when it has spent so long on at least two lost attempts."""
 _RESERVATIONS_MAX = 3
 _RESERVED_SPARE_S = 0.25
 """A reservation lasts this much beyond twice the attempt before it, unless the commit ends it."""
@@ -49,18 +50,19 @@ class Attempts:
         self._routing_key = encode_key(namespace, routing_key, "routing key")
         opened = caller()
         self._partition = opened.partition_of(namespace, self._routing_key)
+        self._routing = TxnRouting(caller, namespace, self._partition, self._routing_key)
         self._budget_s = timeout_s(opened.timeout_ms if timeout_ms is None else timeout_ms)
         self._turn = opened.contention.new_turn(namespace)
         self._began_at = self._turn.now()
         """Of the present attempt, without its wait for the turn."""
         self._deadline = self._began_at + self._budget_s
         self._conflicts = 0
-        self._refused_commits = 0
+        self._losses = 0
         self._lost_s = self._last_lost_s = 0.0
-        """Spent on the attempts whose commits were refused, and on the last of them."""
+        """Spent on the attempts that a reservation might have saved, and on the last of them."""
         self._reservations = 0
         self._reserved: set[bytes] = set()
-        self._earlier: dict[bytes, Read] = {}
+        self._earlier: dict[bytes, object] = {}
         self._txn: SerializableTransaction | None = None
 
     async def run(self, function: Callable[[SerializableTransaction], Awaitable[_T]]) -> _T:
@@ -83,7 +85,9 @@ class Attempts:
             self.close()
 
     async def begin(self) -> SerializableTransaction:
-        reads = ReadSet(self._ask, self._namespace, confirms_missing=self._refused_commits > 1)
+        reads = ReadSet(
+            self._ask, self._namespace, self._partition, confirms_missing=self._losses > 1
+        )
 
         async def fetch(keys: Sequence[bytes]) -> None:
             self._turn.enter_if_contended(keys)
@@ -91,7 +95,7 @@ class Attempts:
                 await self._wait()
             await reads.fetch(keys)
 
-        txn = SerializableTransaction(self._caller, self._namespace, self._partition, reads, fetch)
+        txn = SerializableTransaction(self._caller, self._namespace, self._routing, reads, fetch)
         self._txn = txn
         if self._conflicts:
             await self._wait()
@@ -126,17 +130,15 @@ class Attempts:
                 if error.outcome != "not_applied":
                     raise
                 if isinstance(error, ConflictError) and error.reason is Reason.CAS_MISMATCH:
-                    self._refused_commits += 1
-                    self._last_lost_s = self._turn.now() - self._began_at
-                    self._lost_s += self._last_lost_s
-                    self._note_conflict(txn)
+                    self._note_conflict(txn, may_starve=True)
                     return False
                 failure = error
         # Other errors, such as an invalid key, may come from what the function has read.
         if failure is not None and failure.retryable:
             raise failure
         if not await txn._reads.is_consistent():
-            self._note_conflict(txn)
+            # The keys of a range change, so a prefetch may never have all that is read next.
+            self._note_conflict(txn, may_starve=bool(txn._reads.used_ranges))
             return False
         if failure is not None and not has_failed:
             raise failure
@@ -144,7 +146,7 @@ class Attempts:
 
     async def _reserve_if_starved(self) -> None:
         """Others wait for a reservation, so it asks only for one that can help."""
-        is_starved = self._refused_commits > 1 and self._lost_s >= STARVED_S
+        is_starved = self._losses > 1 and self._lost_s >= STARVED_S
         room_s = min(RESERVED_MS_MAX / 1000, self._deadline - self._turn.now())
         if is_starved and self._last_lost_s < room_s and self._reservations < _RESERVATIONS_MAX:
             self._reservations += 1
@@ -153,9 +155,9 @@ class Attempts:
             self._began_at = self._turn.now()
 
     async def _reserve(self, duration_s: float) -> None:
-        request = reservation(
-            self._namespace, self._partition, sorted(self._reserved), int(duration_s * 1000)
-        )
+        keys, prefixes = split_names(sorted(self._reserved))
+        keys, duration_ms = keys or [self._routing_key], int(duration_s * 1000)
+        request = reservation(self._namespace, self._partition, keys, duration_ms, prefixes)
         with suppress(FloError):  # It is always refused, and never changes anything.
             await self._caller().call(
                 request, partition=self._partition, is_write=True, timeout_ms=self._left_ms()
@@ -167,24 +169,23 @@ class Attempts:
         request = await txn._commit_request()
         if request is None:
             return False
-        if not self._reserved.isdisjoint(txn._reads.used):
+        if self._reserved and not self._reserved.isdisjoint(txn._reads.versions()):
             self._reserved = set()  # The commit ends the reservation.
         await self._caller().call(
             request, partition=self._partition, is_write=True, timeout_ms=self._left_ms()
         )
-        updated = txn._reads.used.keys() & txn._changes.keys()
-        self._turn.note_commit(updated, self._turn.now() - self._began_at)
+        self._turn.note_commit(txn._updated(), self._turn.now() - self._began_at)
         return True
 
-    def _note_conflict(self, txn: SerializableTransaction) -> None:
+    def _note_conflict(self, txn: SerializableTransaction, *, may_starve: bool) -> None:
         """A refusal names no key. Suspects are those that it updates, and those seen to change."""
         self._conflicts += 1
-        used, earlier = txn._reads.used, self._earlier
-        suspects = {
-            key
-            for key, read in used.items()
-            if key in txn._changes or earlier.get(key, read).version != read.version
-        }
+        if may_starve:
+            self._losses += 1
+            self._last_lost_s = self._turn.now() - self._began_at
+            self._lost_s += self._last_lost_s
+        used, earlier = txn._reads.versions(), self._earlier
+        suspects = txn._updated() | {key for key, it in used.items() if earlier.get(key, it) != it}
         self._earlier = used
         self._turn.note_conflict(suspects, self._turn.now() - self._began_at)
 

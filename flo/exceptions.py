@@ -377,7 +377,8 @@ class BadRequestError(ServerError):
 class CrossShardError(BadRequestError):
     """The key is in another partition than the transaction; the transaction stays open.
 
-    Give the keys of a transaction, and the routing key it begins with, one `{tag}` in common.
+    Give the keys of a transaction, and the routing key it begins with, one `{tag}` in common. A new
+    directory with `partitions=1` needs no tags.
     """
 
     default_message = "The transaction would span partitions"

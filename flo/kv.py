@@ -1102,14 +1102,14 @@ class KVOperations:
             TxnBegin(namespace, encoded), partition=partition, timeout_ms=timeout_ms
         )
         opened = KVBeginResult(*cast(TxnBegun, begun))
-        return Transaction(self._caller, namespace, partition, opened)
+        return Transaction(self._caller, namespace, partition, opened, routing_key=encoded)
 
     def resume(self, txn_id: int) -> Transaction:
         """Returns a handle to an open transaction, which another client may have begun.
 
         Sends no request: the first operation shows whether the transaction is still open. The
         handle uses this client's namespace. As a context manager it rolls back on exit, unless
-        `commit` was called.
+        `commit` was called. If another object holds outbox writes, only that one can commit.
 
         Args:
             txn_id: The transaction's `id`.
@@ -1135,9 +1135,7 @@ class KVOperations:
                 f"there is no transaction {txn_id}", reason=Reason.NO_SUCH_TRANSACTION, ran=Ran.NO
             )
         opened = KVBeginResult(txn_id, 0)
-        return Transaction(
-            self._caller, self._default_namespace, partition, opened, is_resumed=True
-        )
+        return Transaction(self._caller, self._default_namespace, partition, opened)
 
     def _batch_writer(self, timeout_ms: Duration | None, keywords: PlainPutKeywords) -> BatchWriter:
         options = merged(None, PutOptions, keywords) if keywords else None

@@ -1,19 +1,19 @@
 """The transaction that `client.kv.transact` passes to its function."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from typing import TypeAlias, Unpack
 
 from flo._kv_read_set import Read, ReadSet
+from flo._kv_txn_routing import TxnRouting
 from flo._rpc.caller import RpcCaller
 from flo._util.counters import marked
 from flo._validation.keywords import merged
 from flo._validation.kv_arguments import delta_of, put_with, ttl_of
-from flo._validation.names import decode_key, encode_key
+from flo._validation.names import decode_key, encode_key, encode_prefix
 from flo._validation.payloads import payload_of
 from flo.argument_types import Duration, Payload
 from flo.exceptions import (
     BadRequestError,
-    CrossShardError,
     FloError,
     TransactionTooLargeError,
     TxnFinishedError,
@@ -25,7 +25,8 @@ from flo.keywords import TtlKeyword
 from flo.types import GetResult, MGetEntry, PutOptions
 from flo.wire.counters import COUNTER_BYTES, is_text, number_of
 from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvPut
-from flo.wire.messages.run import ExpectedVersion, KvCommitWithOutbox
+from flo.wire.messages.kv_ranges import RANGE_MARK, RANGES_MAX
+from flo.wire.messages.run import ExpectedVersion, KvCommitIf, KvCommitWithOutbox
 from flo.wire.status import Ran, Reason
 from flo.wire.tuples import build
 
@@ -59,13 +60,14 @@ class SerializableTransaction:
         self,
         caller: Callable[[], RpcCaller],
         namespace: bytes,
-        partition: int,
+        routing: TxnRouting,
         reads: ReadSet,
         fetch: Callable[[Sequence[bytes]], Awaitable[None]],
     ) -> None:
         self._caller = caller
         self._namespace = namespace
-        self._partition = partition
+        self._routing = routing
+        self._partition = routing.partition
         self._reads = reads
         self._fetch = fetch
         self._changes: dict[bytes, list[_Change]] = {}
@@ -122,15 +124,30 @@ class SerializableTransaction:
         if isinstance(keys, str | bytes):
             raise ValidationError(f"invalid keys {keys!r}: expected a list of keys")
         encoded = [self._key(key) for key in keys]
-        return [
-            MGetEntry(decode_key(key), b"", 0, False)
-            if found is None
-            else marked(
-                MGetEntry(decode_key(key), found.value, found.version, True),
-                is_counter=found._is_counter,
-            )
-            for key, found in zip(encoded, await self._read(encoded), strict=True)
-        ]
+        return list(map(_entry, encoded, await self._read(encoded)))
+
+    async def items(self, prefix: str | bytes) -> AsyncGenerator[MGetEntry, None]:
+        """Yields the keys with a prefix and their values, in byte order, without Redis collections.
+
+        The transaction commits only if no such key has appeared, changed or gone, even if the loop
+        ends early. It shows the transaction's own writes from before the loop.
+
+        Args:
+            prefix: A prefix that includes the transaction's `{tag}`; with one partition, any.
+
+        Raises:
+            TransactionTooLargeError: The range has more than 1,000 stored keys or 1 MiB, or the
+                transaction reads more than 16 ranges.
+
+        Example:
+            async def book(txn) -> None:
+                if len([seat async for seat in txn.items("{hall}seat:")]) < 100:
+                    await txn.put("{hall}seat:ada", True)
+
+            await client.kv.transact("{hall}", book)
+        """
+        for entry in await self._range(prefix):
+            yield entry
 
     async def exists(self, key: str | bytes) -> bool:
         """Returns whether a key exists. It counts as a `get` of the key.
@@ -230,16 +247,43 @@ class SerializableTransaction:
         stored = [key for key, own in changes.items() if not own or not _replaces(own[0])]
         self._check_room(stored)
         if unknown := [key for key in stored if key not in reads.fetched]:
-            try:
-                await self._fetch(unknown)
-            except FloError as error:
-                self._failure = self._failure or error
-                raise
-            self._check_open()
+            await self._load(unknown)
             self._check_room(stored)
         for key in stored:
             reads.used[key] = reads.fetched[key]
         return [_after(reads.used.get(key, _MISSING), changes[key]) for key in keys]
+
+    async def _range(self, given: str | bytes) -> list[MGetEntry]:
+        self._check_open()
+        reads, prefix = self._reads, bytes(encode_prefix(self._namespace, given, "prefix"))
+        self._routing.check_prefix(prefix)
+        changes = {key: own for key, own in self._changes.items() if key.startswith(prefix)}
+        if prefix not in reads.fetched_ranges:
+            await self._load([prefix + RANGE_MARK])
+        if len(reads.used_ranges.keys() | {prefix}) > RANGES_MAX:
+            raise _too_large(f"reads more than {RANGES_MAX} ranges")
+        read = reads.used_ranges[prefix] = reads.fetched_ranges[prefix]
+        return [
+            _entry(key, found)
+            for key in sorted(read.entries.keys() | changes)
+            if (found := _after(read.entries.get(key, _MISSING), changes.get(key, ()))) is not None
+        ]
+
+    async def _load(self, names: list[bytes]) -> None:
+        try:
+            await self._fetch(names)
+        except FloError as error:
+            self._failure = self._failure or error
+            raise
+        self._check_open()
+
+    def _updated(self) -> set[bytes]:
+        """The keys and marked prefixes that it has both read and written."""
+        return self._reads.used.keys() & self._changes.keys() | {
+            prefix + RANGE_MARK
+            for prefix in self._reads.used_ranges
+            if any(key.startswith(prefix) for key in self._changes)
+        }
 
     def _check_room(self, keys: list[bytes]) -> None:
         used = self._reads.used
@@ -254,7 +298,7 @@ class SerializableTransaction:
             raise _too_large(f"makes more than {_CHANGES_MAX} changes")
         self._changes[change.key], self._change_count = [*kept, change], count
 
-    async def _commit_request(self) -> KvCommitWithOutbox | None:
+    async def _commit_request(self) -> KvCommitWithOutbox | KvCommitIf | None:
         """None if it has written nothing."""
         unsent = self._unsent_messages
         posts = () if unsent is None else await unsent.posts()
@@ -266,11 +310,13 @@ class SerializableTransaction:
         for change in changes:
             size += len(change.key) + len(self._namespace) + _FRAMING_BYTES
             size += len(change.value) if isinstance(change, KvPut) else 0
-        for key in self._reads.used:
+        for key in (*self._reads.used, *self._reads.used_ranges):
             size += len(key) + _FRAMING_BYTES
         if size > ROOM_BYTES:
             raise _too_large(f"has {size} bytes with its outbox, but at most {ROOM_BYTES} fit")
-        return KvCommitWithOutbox(self._namespace, self._partition, expected, changes, posts)
+        commit = KvCommitWithOutbox(self._namespace, self._partition, expected, changes, posts)
+        conditions = self._reads.range_conditions()
+        return KvCommitIf(*commit, conditions) if conditions else commit
 
     def _key(self, key: str | bytes) -> bytes:
         self._check_open()
@@ -278,15 +324,7 @@ class SerializableTransaction:
             return key
         encoded = bytes(encode_key(self._namespace, key))
         if encoded not in self._reads.used:
-            partition = self._caller().partition_of(self._namespace, encoded)
-            if partition != self._partition:
-                raise CrossShardError(
-                    f"the key {decode_key(encoded[:64])!r} is in partition {partition}, the "
-                    f"transaction in partition {self._partition}: use the same {{tag}} in braces "
-                    "in the routing key and in all keys, or write through txn.outbox",
-                    reason=Reason.WRONG_ROUTING_KEY,
-                    ran=Ran.NO,
-                )
+            self._routing.check(encoded)
         return encoded
 
     def _check_open(self) -> None:
@@ -294,6 +332,13 @@ class SerializableTransaction:
             raise TxnFinishedError(
                 "this attempt of the transaction has ended: use txn only until its function returns"
             )
+
+
+def _entry(key: bytes, found: GetResult | None) -> MGetEntry:
+    if found is None:
+        return MGetEntry(decode_key(key), b"", 0, False)
+    entry = MGetEntry(decode_key(key), found.value, found.version, True)
+    return marked(entry, is_counter=found._is_counter)
 
 
 def _replaces(change: _Change) -> bool:

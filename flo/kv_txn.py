@@ -13,6 +13,8 @@ from contextlib import suppress
 from types import TracebackType
 from typing import NoReturn, TypeVar, Unpack, cast
 
+from flo._kv_outbox_claim import OutboxClaim, await_claims
+from flo._kv_txn_routing import TxnRouting
 from flo._rpc.call import CommitRetryState
 from flo._rpc.caller import RpcCaller
 from flo._util.counters import marked
@@ -46,6 +48,7 @@ from flo.wire.messages import core as wire
 from flo.wire.messages.core import Body, Result
 from flo.wire.messages.kv import TxnCommit, TxnCommitted, TxnRollback
 from flo.wire.messages.run import TxnCommitWithOutbox
+from flo.wire.status import Reason
 
 _O = TypeVar("_O", PutOptions, DeleteOptions, KVExpireOptions)
 
@@ -69,14 +72,16 @@ class Transaction:
         partition: int,
         begun: KVBeginResult,
         *,
-        is_resumed: bool = False,
+        routing_key: bytes = b"",
     ) -> None:
         self._caller = caller
         self._namespace = namespace
         self._partition = partition
         self._id = begun.txn_id
         self._pinned_hash = begun.pinned_hash
-        self._is_resumed = is_resumed
+        self._is_resumed = self._is_id_known = not routing_key
+        self._routing = TxnRouting(caller, namespace, partition, routing_key)
+        self._claim: OutboxClaim | None = None
         self._ended = False
         self._commit_asked = False
         self._commits = CommitRetryState()
@@ -85,6 +90,8 @@ class Transaction:
     @property
     def id(self) -> int:
         """The id with which any connection can use the transaction."""
+        self._is_id_known = True
+        self._claim_outbox()
         return self._id
 
     @property
@@ -95,11 +102,11 @@ class Transaction:
     @property
     def outbox(self) -> Outbox:
         """The `Outbox` for writes to any partition and for starting runs. These take effect if and
-        only if this object commits the transaction.
+        only if this object commits the transaction. Once it has a write, others cannot commit.
         """
         if self._unsent_messages is None:
             self._unsent_messages = UnsentMessages(
-                Gateway(self._caller, self._namespace), self._check_unsent
+                Gateway(self._caller, self._namespace), self._check_unsent, self._claim_outbox
             )
         return self._unsent_messages.outbox
 
@@ -244,7 +251,7 @@ class Transaction:
         return cast(wire.Exists, await self._read(body)).exists
 
     async def scan(self, *_args: object, **_options: object) -> None:
-        """Raises TxnUnsupportedOpError: transactions cannot scan."""
+        """Raises TxnUnsupportedOpError: use `txn.items` in `client.kv.transact`."""
         self._refuse("scan")
 
     async def mget(self, *_args: object, **_options: object) -> None:
@@ -281,6 +288,7 @@ class Transaction:
             NoSuchTransactionError: The transaction was lost. If `outcome` is "unknown", it may have
                 committed earlier: read the keys to find out.
             TxnFinishedError: This object has already ended the transaction.
+            BadRequestError: Another object holds outbox writes. The transaction stays open.
 
         Example:
             txn = await client.kv.begin("{a}")
@@ -288,6 +296,9 @@ class Transaction:
             print((await txn.commit()).op_count)  # 1
         """
         self._check_open()
+        await await_claims(self._caller(), self._id)
+        if self._claim is not None and not self._commit_asked:
+            await self._claim.confirm()
         body: Body = TxnCommit(self._namespace, None, self._id)
         if self._unsent_messages is not None and (posts := await self._unsent_messages.posts()):
             body = TxnCommitWithOutbox(self._namespace, self._id, posts)
@@ -297,7 +308,9 @@ class Transaction:
         except FloError as error:
             # The server refused it for good; a commit that did not arrive can be repeated.
             self._ended = isinstance(error, ServerError) and not (
-                error.retryable or error.outcome == "unknown"
+                error.retryable
+                or error.outcome == "unknown"
+                or error.reason is Reason.CONFLICTING_FIELDS
             )
             raise
         self._ended = True
@@ -318,6 +331,7 @@ class Transaction:
         if self._ended:
             return
         self._ended = True
+        await await_claims(self._caller(), self._id)
         try:
             await self._write(TxnRollback(self._namespace, None, self._id))
         except NoSuchTransactionError:
@@ -344,7 +358,16 @@ class Transaction:
 
     def _key(self, key: str | bytes) -> bytes:
         self._check_open()
-        return encode_key(self._namespace, key)
+        encoded = encode_key(self._namespace, key)
+        self._routing.locate(bytes(encoded))  # The node refuses a key of another partition.
+        return encoded
+
+    def _claim_outbox(self) -> None:
+        """Nobody else can commit until the program knows the id."""
+        has_writes = self._unsent_messages is not None and self._unsent_messages._size > 0
+        is_open = not (self._ended or self._commit_asked)
+        if has_writes and is_open and self._is_id_known and self._claim is None:
+            self._claim = OutboxClaim(self._caller, self._namespace, self._partition, self._id)
 
     def _here(self, options: _O) -> _O:
         if options.namespace is not None and options.namespace.encode() != self._namespace:

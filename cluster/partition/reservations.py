@@ -16,6 +16,7 @@ from cluster.primitives.transaction.layouts import (
     COMMITS,
     EXPECTED_VERSION_AT,
     TXN_COMMIT,
+    ranges_of,
 )
 from cluster.state.commands import (
     CODE_AT,
@@ -25,10 +26,11 @@ from cluster.state.commands import (
     NESTED_NAMESPACE_AT,
     SESSION_AT,
 )
+from flo.wire.messages.kv_ranges import RANGE_MARK
 from flo.wire.messages.reservations import RESERVED_MS_MAX, RESERVING
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Collection
 
     from cluster.partition.reads import Waiter
     from cluster.state.commands import Command
@@ -49,7 +51,7 @@ _WRITES: Final = frozenset((PUT, DELETE, INCR, JSON_SET, JSON_DELETE))
 time to live need not wait."""
 
 _Name: TypeAlias = tuple[bytes, bytes]
-"""A reserved key, as (namespace, key)."""
+"""A reserved key, as (namespace, key); or a range, with its prefix and `RANGE_MARK`."""
 
 
 class _DelayedCommand:
@@ -63,11 +65,12 @@ class _DelayedCommand:
 
 
 class _Reservation:
-    __slots__ = ("delayed", "ends_at", "names", "number", "session")
+    __slots__ = ("delayed", "ends_at", "names", "number", "ranges", "session")
 
     def __init__(self, session: int, names: set[_Name], ends_at: float, number: int) -> None:
         self.session = session
         self.names = names
+        self.ranges = _ranges_in(names)
         self.ends_at = ends_at
         self.number = number
         """Orders transactions' key locks by age: the partition's command count when this lock was
@@ -160,6 +163,8 @@ class KeyReservations:
         """The oldest reservation on any of these keys, so that all retries of a command wait for
         the same reservation."""
         found = [self._by_name[name] for name in names if name in self._by_name]
+        ranges = _ranges_in(names)
+        found += [it for it in self._all if _covers(it.ranges, names) or _covers(ranges, it.names)]
         return min(found, key=lambda each: each.number) if found else None
 
     def _delay(self, reservation: _Reservation, delayed: _DelayedCommand) -> None:
@@ -193,6 +198,18 @@ class KeyReservations:
             self._passing = None
 
 
+def _ranges_in(names: Collection[_Name]) -> list[_Name]:
+    return [(namespace, key[:-1]) for namespace, key in names if key.endswith(RANGE_MARK)]
+
+
+def _covers(ranges: list[_Name], names: Collection[_Name]) -> bool:
+    for within, prefix in ranges:
+        for namespace, key in names:
+            if namespace == within and key.startswith(prefix):
+                return True
+    return False
+
+
 def _duration_ms(command: Command) -> int:
     """Returns how long a transaction's command asks to lock its keys against other writers; 0 if it
     asks for no lock."""
@@ -212,7 +229,8 @@ def _expected(command: Command) -> list[_Name]:
     fields: Any = command
     if fields[CODE_AT] not in COMMITS:
         return []
-    return [(namespace, key) for namespace, key, _ in fields[COMMIT_EXPECTED_AT]]
+    ranges = [(namespace, prefix + RANGE_MARK) for _, namespace, prefix, _, _ in ranges_of(command)]
+    return [(namespace, key) for namespace, key, _ in fields[COMMIT_EXPECTED_AT]] + ranges
 
 
 def _written(command: Command) -> list[_Name]:

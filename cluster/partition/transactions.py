@@ -36,6 +36,7 @@ from cluster.state.commands import (
 )
 from cluster.state.overlay import Overlay
 from cluster.util.byte_budget import ByteBudget
+from flo.wire.runs.run_ops import TXN_CLAIM
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -90,10 +91,18 @@ _OWN_CAS: Result = (
         b"only at the commit"
     ),
 )
+_LACKS_OUTBOX: Result = (
+    Reason.CONFLICTING_FIELDS,
+    (
+        b"the commit would lack outbox writes that another object or process holds. The "
+        b"transaction is still open: use the outbox of one object and commit there, or roll back"
+    ),
+)
 
 _FIELDS: dict[int, tuple[type | tuple[type, ...], ...]] = {
     TXN_BEGIN: (bytes, int),  # namespace, hash of the routing key
     TXN_ROLLBACK: (bytes, int),  # namespace, transaction
+    TXN_CLAIM: (bytes, int, int),  # and the holder of an outbox
     TXN_COMMIT_ASKED: (bytes, int),  # and its posts, if it has any
     TXN_DO: (
         bytes,
@@ -155,6 +164,7 @@ class _OpenTransaction:
     __slots__ = (
         "answers",
         "commits",
+        "holders",
         "namespace",
         "nbytes",
         "operations",
@@ -170,6 +180,8 @@ class _OpenTransaction:
         """The number of commit attempts in progress. A repeated commit must get the outcome, not
         "unknown transaction"."""
         self.operations: list[tuple[Item, ...]] = []
+        self.holders: set[object] = set()
+        """Those who have claimed an outbox. Two are enough to refuse every commit."""
         self.nbytes = 0
         self.written = 0
         self.taken = 0
@@ -215,7 +227,14 @@ class OpenTransactions:
                 return _UNKNOWN
             return _outcome(view, namespace, what, recall(session, sequence) if session else None)
         entry.used_at = self._clock.monotonic()
+        if code == TXN_CLAIM:
+            if len(entry.holders) < 2:
+                entry.holders.add(args[TRANSACT_DETAIL_AT])
+            return (0,)
         if code == TXN_COMMIT_ASKED:
+            outboxes = 1 if len(args) > TRANSACT_DETAIL_AT else 0
+            if len(entry.holders) > outboxes:
+                return _LACKS_OUTBOX
             # If the commit is proposed twice, it runs once: the state keeps its outcome.
             entry.commits += 1
             return PROPOSE, tuple(entry.operations), view.level
@@ -250,7 +269,9 @@ class OpenTransactions:
             return True
         if cast(int, args[TRANSACT_TXN_AT]) not in self._open:
             return False  # It may belong to a newer term, unknown here.
-        return code == TXN_ROLLBACK or (code == TXN_DO and _is_plain_put(args[TRANSACT_DETAIL_AT]))
+        return code in (TXN_ROLLBACK, TXN_CLAIM) or (
+            code == TXN_DO and _is_plain_put(args[TRANSACT_DETAIL_AT])
+        )
 
     def reopen(self, txn_id: int) -> bool:
         """Records that an attempt to commit a transaction was not applied. Returns whether another

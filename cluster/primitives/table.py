@@ -33,6 +33,7 @@ from cluster.primitives.runs.stopped_code import lane_or_place_due
 from cluster.primitives.stream.layouts import STREAM_TRIM, TRIM_DRY_RUN_AT
 from cluster.primitives.stream.operations import STREAM_OPERATIONS
 from cluster.primitives.stream.trim import AGE_TIMER, age_due
+from cluster.primitives.transaction.layouts import ranges_of
 from cluster.primitives.transaction.operations import TRANSACTION_OPERATIONS
 from cluster.primitives.transfer.operations import TRANSFER_OPERATIONS
 from cluster.primitives.usage.operations import USAGE_OPERATIONS
@@ -41,6 +42,7 @@ from cluster.state.fields import HEAD, U64, Number, is_row
 from cluster.state.freeze import FREEZE
 from cluster.state.machine import OperationHandlers, StateMachine
 from flo.wire.registry import OPS
+from flo.wire.runs.run_ops import COMMIT_IF
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence, Sized
@@ -198,6 +200,8 @@ def work_of(command: tuple[object, ...]) -> int:
     work = _COSTS.get(command[CODE_AT], 0) + _ROW_BYTES * rows_of(command)
     for place in _LISTS_AT.get(command[CODE_AT], ()):
         work += _NESTED_BYTES * len(cast("Sized", command[place]))
+    if command[CODE_AT] == COMMIT_IF:
+        work += _ROW_BYTES * sum([count for _, _, _, count, _ in ranges_of(command)])
     return work
 
 

@@ -61,7 +61,7 @@ from flo.wire.messages.node import (
 )
 from flo.wire.messages.queue import QueueList
 from flo.wire.messages.redis import REDIS_TAKE, REDIS_WRITE
-from flo.wire.messages.run import TxnCommitWithOutbox
+from flo.wire.messages.run import TxnClaimOutbox, TxnCommitWithOutbox
 from flo.wire.messages.secret import SecretDecrypt, SecretEncrypt
 from flo.wire.messages.stream import StreamList
 from flo.wire.messages.usage import NamespaceSetLimit, NamespaceUsageRead
@@ -181,6 +181,7 @@ class Router:
             wire.OpenSession: self._open_session,
             TxnBegin: self._transactions.begin,
             TxnCommit: self._transactions.commit,
+            TxnClaimOutbox: self._transactions.claim_outbox,
             TxnCommitWithOutbox: self._transactions.commit,
             TxnRollback: self._transactions.rollback,
             wire.ClusterStatusRequest: self._cluster_status,

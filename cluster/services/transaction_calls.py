@@ -20,9 +20,10 @@ from cluster.primitives.transaction.operations import to_committed
 from cluster.routing.calls import answering
 from flo.wire.messages import core as wire
 from flo.wire.messages.kv import TxnBegin, TxnBegun
-from flo.wire.messages.run import TxnCommitWithOutbox
+from flo.wire.messages.run import TxnClaimOutbox, TxnCommitWithOutbox, TxnOutboxClaimed
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of
+from flo.wire.runs.run_ops import TXN_CLAIM
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
@@ -70,6 +71,11 @@ class TransactionCalls:
             self._end(client_request, TXN_COMMIT_ASKED, answering(to_committed, done), more)
         else:
             done(refusal)
+
+    def claim_outbox(self, client_request: ClientRequest, done: DoneCallback) -> None:
+        holder = cast("TxnClaimOutbox", client_request.body).holder
+        finished = answering(lambda _: TxnOutboxClaimed(holder), done)
+        self._end(client_request, TXN_CLAIM, finished, (holder,))
 
     def rollback(self, client_request: ClientRequest, done: DoneCallback) -> None:
         self._end(client_request, TXN_ROLLBACK, answering(lambda _: wire.Done(), done))

@@ -58,6 +58,7 @@ _TRY_AGAIN = frozenset((Status.UNAVAILABLE, Status.OVERLOADED))
 # The partition table that led to this node may be outdated.
 _STALE_ROUTE = frozenset((Reason.LEADER_UNKNOWN, Reason.ANSWER_LOST))
 
+ONE_PARTITION = "A new directory with partitions=1 needs no tags"
 _CHECK_FIRST = (
     ". It may have been executed, or may still be: check the current state before retrying"
 )
@@ -86,6 +87,8 @@ def refusal_error(call: Call, refusal: Refusal) -> ServerError:
     message = f"{call}: {refusal.message or status.message()}"
     if is_of_the_node(refusal):
         message += f" ({call.effort()})"
+    if refusal.reason is Reason.WRONG_ROUTING_KEY:
+        message += f". {ONE_PARTITION}"
     if outcome == "unknown":
         message += _CHECK_FIRST
     kind = _ERROR_OF_REASON.get(refusal.reason) or _ERROR_OF_STATUS.get(refusal.status)

@@ -104,9 +104,15 @@ def unsent_of(
 class UnsentMessages:
     """The posts of one commit."""
 
-    def __init__(self, gateway: Gateway, check_open: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        gateway: Gateway,
+        check_open: Callable[[], None],
+        added: Callable[[], None] | None = None,
+    ) -> None:
         self._gateway = gateway
         self._check_open = check_open
+        self._added = added
         self._unsent_messages: list[UnsentMessage] = []
         self._size = 0
         self.outbox = Outbox(gateway, self._add)
@@ -132,6 +138,8 @@ class UnsentMessages:
             )
         self._unsent_messages.append(unsent)
         self._size = size
+        if self._added is not None:
+            self._added()
         return unsent.receipt
 
 

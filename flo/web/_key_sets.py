@@ -2,6 +2,7 @@
 
 from typing import Any, cast
 
+from flo._rpc.errors import ONE_PARTITION
 from flo._validation.kv_arguments import put_with
 from flo._validation.names import encode_key, encode_text
 from flo.types import (
@@ -228,7 +229,7 @@ async def commit(request: Request) -> Document:
                 "wrong_routing_key",
                 f"{shown(changes[0].key)} and {shown(key)} are in different partitions: "
                 "use the same hash tag in all keys of a transaction, for example "
-                f"{{order:7}}state and {{order:7}}total",
+                f"{{order:7}}state and {{order:7}}total. {ONE_PARTITION}",
             )
     version, _ = await gateway.write(
         KvCommitWithOutbox(namespace, partition, reads, changes), partition

@@ -33,7 +33,7 @@ NEEDS = {
     "any key": """ping cluster.partition_table cluster.open_session cluster.status
         cluster.cancel_wait cluster.node_list cluster.identity namespace.list""",
     "read": """kv.get kv.mget kv.scan kv.history kv.json_get kv.exists kv.ttl kv.watch stream.read
-        kv.watch_set
+        kv.watch_set kv.ranges
         stream.info stream.list stream.group_pending stream.group_info stream.group_dlq_list
         stream.group_list queue.dlq_list queue.dlq_page
         queue.stats queue.peek queue.list function.list run.get
@@ -43,7 +43,8 @@ NEEDS = {
         workflow.get_definition workflow.list_definitions workflow.scan redis.read
         redis.await cluster.export queue.usage namespace.usage""",
     "write": """kv.put kv.delete kv.incr kv.json_set kv.json_delete kv.txn_begin kv.txn_commit
-        kv.txn_rollback kv.expire kv.persist kv.commit kv.txn_commit_posts kv.delete_prefix kv.commit_if
+        kv.txn_rollback kv.expire kv.persist kv.commit kv.txn_commit_posts kv.delete_prefix
+        kv.commit_if kv.txn_claim_outbox
         stream.append stream.append_keyed
         stream.trim stream.create stream.alter stream.group_create stream.group_join
         stream.group_leave stream.group_read stream.group_ack stream.group_claim stream.group_nack
@@ -77,6 +78,7 @@ SCOPES = {
 FIELDS = {
     "namespace": B,
     "keys": (b"k",),
+    "prefixes": (b"k",),
     "path": b"$",
     "document": b"1",
     "records": (StreamItem(b"x"),),
@@ -221,7 +223,7 @@ async def test_each_post_and_change_needs_the_right_in_its_own_namespace(nodes):
         for field in ("posts", "changes")
         if field in op.request._fields
     ]
-    assert len(carriers) == 5
+    assert len(carriers) == 7
     async with wire(nodes.endpoint(), nodes.keys["admin"]) as connection:
         for op, field in carriers:
             for own, other in zip(posts_in(B), posts_in(A), strict=True):

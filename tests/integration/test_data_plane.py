@@ -107,7 +107,8 @@ class TestTransactions:
         async with nodes.client(namespace) as client:
             async with client.kv.transaction("{a}") as txn:
                 elsewhere = [txn.get(f"{{{number}}}b") for number in range(40)]
-                found = await asyncio.gather(*elsewhere, return_exceptions=True)
+                with pytest.warns(UserWarning, match="only by chance"):
+                    found = await asyncio.gather(*elsewhere, return_exceptions=True)
                 assert {type(each) for each in found} == {type(None), CrossShardError}
                 for number in range(256):
                     await txn.put(f"{{a}}{number}", b"")

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from flo.wire import Body, KvDelete, KvExpire, KvIncr, KvPut, Result
 from flo.wire.limits import TTL_MS_MAX
 from flo.wire.messages import action, engine, run, workflow
+from flo.wire.messages.kv_ranges import KvRangesRead
 from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.redis import RedisBlockingPop, RedisBlockingRead, RedisRead, RedisWrite
 from flo.wire.messages.run_messages import RunSendOnce
@@ -139,6 +140,8 @@ RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
     run.KvCommitIf: st.builds(
         run.KvCommitIf, NS, U16, _EXPECTED, few(_CHANGE), _POSTS, few(st.tuples(U16, NS))
     ),
+    KvRangesRead: st.builds(KvRangesRead, NS, U16, few(NAME), few(NAME), FLAG),
+    run.TxnClaimOutbox: st.builds(run.TxnClaimOutbox, NS, U64, U64),
     run.TxnCommitWithOutbox: st.builds(run.TxnCommitWithOutbox, NS, U64, _POSTS),
     **{kind: st.builds(kind, NS, *fields) for kind, fields in _OF_ENGINE.items()},
 }

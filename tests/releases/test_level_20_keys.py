@@ -32,6 +32,11 @@ async def refuses_keys(client):
         async with client.kv.transaction("{order}") as txn:
             txn.outbox.stream.append("once", "x", ONCE)
     assert (await client.stream.info("once")).count == 0
+    with pytest.raises(FloError, match="needs level 21"):
+        await client.kv.transact("{order}", lambda txn: anext(txn.items("{order}")))
+    async with client.kv.transaction("{order}") as txn:  # An older node refuses the claim.
+        txn.outbox.kv.put("{order}id", txn.id)
+    assert (await client.kv.get("{order}id")).into(int) == txn.id
 
 
 @pytest.mark.nightly

@@ -10,6 +10,7 @@ from flo import FloError
 from flo._kv_read_set import ReadSet
 from flo._kv_transact import Attempts
 from flo.kv_serializable import SerializableTransaction
+from flo.wire.messages.run import ExpectedVersion
 from tests.simulation.plan import SIZES, plan_of
 from tests.simulation.transact_run import TransactRun
 
@@ -65,6 +66,26 @@ def commits_do_not_validate_missing_keys(patch):
     validate_only(patch, lambda _txn, read: read.version)
 
 
+def commits_do_not_notice_inserts(patch):
+    whole = SerializableTransaction._commit_request
+
+    async def commit_request(txn):
+        request = await whole(txn)
+        found = [each for read in txn._reads.used_ranges.values() for each in read.entries.items()]
+        versions = tuple(ExpectedVersion(key, read.version) for key, read in found)
+        return request and request._replace(expected=request.expected + versions)
+
+    patch.setattr(SerializableTransaction, "_commit_request", commit_request)
+    patch.setattr(ReadSet, "range_conditions", lambda _reads: ())
+
+
+def ranges_of_results_are_not_validated(patch):
+    async def are_consistent(_reads):
+        return True
+
+    patch.setattr(ReadSet, "_are_ranges_consistent", are_consistent)
+
+
 def results_and_exceptions_are_not_validated(patch):
     async def is_consistent(_reads):
         return True
@@ -92,6 +113,8 @@ def unknown_outcomes_run_the_function_again(patch):
         (commits_validate_nothing, "lost update"),
         (commits_validate_only_what_they_write, "write skew"),
         (commits_do_not_validate_missing_keys, "lost update|skew"),
+        (commits_do_not_notice_inserts, "lost update|write skew"),
+        (ranges_of_results_are_not_validated, "read skew"),
         (results_and_exceptions_are_not_validated, "read skew"),
         (unknown_outcomes_run_the_function_again, "although it was repeated"),
     ],

@@ -4,6 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from cluster.primitives.transaction.ranges import DIGEST_BYTES, refuse_changed
+from cluster.state.fields import NAME, Bytes, Number
+from flo.wire.messages.kv_ranges import RANGE_KEYS_MAX, RANGE_UNCHANGED
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -20,4 +24,8 @@ class ConditionKind(NamedTuple):
     """Called with the context and the values of `layout`, before any change. It writes nothing."""
 
 
-CONDITIONS: Final[dict[int, ConditionKind]] = {}
+CONDITIONS: Final[dict[int, ConditionKind]] = {
+    RANGE_UNCHANGED: ConditionKind(
+        (NAME, NAME, Number(0, RANGE_KEYS_MAX), Bytes(DIGEST_BYTES)), refuse_changed
+    ),
+}

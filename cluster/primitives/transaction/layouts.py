@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from cluster.state.commands import CODE_AT
+from flo.wire.messages.kv_ranges import RANGE_UNCHANGED
 from flo.wire.runs.run_ops import COMMIT, COMMIT_IF
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
 
 TXN_COMMIT = 0x111
 """The commit below level 7; `flo.wire.runs.run_ops.COMMIT` is that of later levels."""
@@ -30,3 +35,10 @@ COMMIT_POSTS_AT: Final = 7
 COMMIT_CONDITIONS_AT: Final = 8
 """Only in `COMMIT_IF`."""
 EXPECTED_VERSION_AT: Final = 2
+
+
+def ranges_of(command: Sequence[Any]) -> list[Operation]:
+    """Kind, namespace, prefix, number of keys and digest of each range that a command expects."""
+    if command[CODE_AT] != COMMIT_IF:
+        return []
+    return [each for each in command[COMMIT_CONDITIONS_AT] if each[CODE_AT] == RANGE_UNCHANGED]

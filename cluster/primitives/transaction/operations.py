@@ -18,11 +18,13 @@ from cluster.primitives.transaction.layouts import (
     OPERATIONS_MAX,
     TXN_COMMIT,
 )
-from cluster.state.fields import NAME, U64, CommandListField, ListOf
+from cluster.primitives.transaction.ranges import read_ranges
+from cluster.state.fields import FLAG, NAME, U64, CommandListField, ListOf, SequenceOf
 from flo.wire.limits import KEY_WITH_NAMESPACE_BYTES_MAX
 from flo.wire.messages.kv import TxnCommitted
+from flo.wire.messages.kv_ranges import RANGE_UNCHANGED, RANGES_MAX, KvRanges, KvRangesRead
 from flo.wire.registry import OP_OF_REQUEST
-from flo.wire.runs.run_ops import COMMIT, COMMIT_IF
+from flo.wire.runs.run_ops import COMMIT, COMMIT_IF, RANGES_READ
 
 if TYPE_CHECKING:
     from cluster.primitives.operation import Arguments
@@ -31,7 +33,7 @@ if TYPE_CHECKING:
     from flo.wire.status import Refusal
 
 
-def _slot(body: KvCommitWithOutbox | KvCommitIf) -> int:
+def _slot(body: KvCommitWithOutbox | KvCommitIf | KvRangesRead) -> int:
     return body.slot
 
 
@@ -68,11 +70,21 @@ def _conditions(body: KvCommitIf) -> Arguments:
 def _refuse_if_early(body: KvCommitIf) -> Refusal | None:
     if not _CONDITIONS.allows(_conditions(body)):
         return malformed("a condition of the commit has an unknown kind, or invalid fields")
+    if [kind for kind, *_ in body.conditions].count(RANGE_UNCHANGED) > RANGES_MAX:
+        return malformed(f"a commit can have at most {RANGES_MAX} ranges")
     return _refuse_early(body)
 
 
 def _if_arguments(body: KvCommitIf) -> Arguments:
     return *_arguments(body), _conditions(body)
+
+
+def _ranges_arguments(body: KvRangesRead) -> Arguments:
+    return body.namespace, body.prefixes, body.single_keys, body.values
+
+
+def _to_ranges(result: Result) -> KvRanges:
+    return KvRanges._make(result[1:])
 
 
 def to_committed(result: Result) -> TxnCommitted:
@@ -84,6 +96,15 @@ _COMMIT = (U64, _CHANGES, ListOf((NAME, NAME, U64), OPERATIONS_MAX), POSTS)
 _CONDITIONS = CommandListField({kind: it.layout for kind, it in CONDITIONS.items()}, OPERATIONS_MAX)
 
 TRANSACTION_OPERATIONS = (
+    Operation(
+        RANGES_READ,
+        "read",
+        (NAME, SequenceOf(NAME, RANGES_MAX), SequenceOf(NAME, OPERATIONS_MAX), FLAG),
+        read_ranges,
+        arguments=_ranges_arguments,
+        answer=_to_ranges,
+        slot=_slot,
+    ),
     Operation(
         TXN_COMMIT, "write", (U64, _CHANGES), commit_keys, requests=(), rows_at=COMMIT_CHANGES_AT
     ),

@@ -47,7 +47,7 @@ def commit(settings: Settings, txn: int) -> None:
 
     Exit code 1 when a condition (--cas, --nx, --xx) no longer holds, or the transaction is not
     open: then nothing is changed. A commit whose outcome is unknown may be repeated: it takes
-    effect once.
+    effect once. It is refused while a program holds outbox writes of the transaction.
 
     \b
     JSON: {"txn", "operations", "version"}; version: that of all written keys

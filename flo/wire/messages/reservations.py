@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from flo.wire.messages.run import ExpectedVersion, KvCommitWithOutbox
+from flo.wire.messages.kv_ranges import RANGE_UNCHANGED
+from flo.wire.messages.run import ExpectedVersion, KvCommitIf, KvCommitWithOutbox
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -20,8 +21,15 @@ RESERVED_MS_MAX: Final = 2000
 
 
 def reservation(
-    namespace: bytes, slot: int, keys: Iterable[bytes], duration_ms: int
-) -> KvCommitWithOutbox:
-    """With a duration of 0, it ends the session's reservation of these keys."""
+    namespace: bytes,
+    slot: int,
+    keys: Iterable[bytes],
+    duration_ms: int,
+    prefixes: Iterable[bytes] = (),
+) -> KvCommitWithOutbox | KvCommitIf:
+    """A duration of 0 ends the session's reservation of these keys. It needs at least one."""
     version = RESERVING + min(duration_ms, RESERVED_MS_MAX)
-    return KvCommitWithOutbox(namespace, slot, tuple([ExpectedVersion(k, version) for k in keys]))
+    expected = tuple([ExpectedVersion(key, version) for key in keys])
+    if ranges := tuple([(RANGE_UNCHANGED, prefix, 0, b"") for prefix in prefixes]):
+        return KvCommitIf(namespace, slot, expected, conditions=ranges)
+    return KvCommitWithOutbox(namespace, slot, expected)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple, TypeAlias
 
+from flo.wire.messages.kv_ranges import KvRanges, KvRangesRead
 from flo.wire.messages.run_rules import FunctionRunSettings as FunctionRunSettings
 from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.messages.run_tags import tags_in
@@ -471,12 +472,24 @@ class TxnCommitWithOutbox(NamedTuple):
     posts: tuple[Post, ...]
 
 
+class TxnClaimOutbox(NamedTuple):
+    """Makes the leader refuse a commit that lacks the posts of `holder`, a random number."""
+
+    namespace: bytes
+    txn: int
+    holder: int
+
+
+class TxnOutboxClaimed(NamedTuple):
+    holder: int
+
+
 _OfWorkers: TypeAlias = FunctionDefine | RunTaskPoll | RunTaskReport | RunTouch
 _OfCallers: TypeAlias = (
     RunStart | RunSendSignal | RunControl | KvCommitWithOutbox | KvCommitIf | TxnCommitWithOutbox
 )
-_Reads: TypeAlias = FunctionList | RunGet | RunAwait | RunList
-RunBody: TypeAlias = _OfWorkers | _OfCallers | _Reads
+_Reads: TypeAlias = FunctionList | RunGet | RunAwait | RunList | KvRangesRead
+RunBody: TypeAlias = _OfWorkers | _OfCallers | _Reads | TxnClaimOutbox
 RunResult: TypeAlias = (
     FunctionPage
     | RunStarted
@@ -487,4 +500,6 @@ RunResult: TypeAlias = (
     | RunDetails
     | RunAwaitResult
     | RunPage
+    | KvRanges
+    | TxnOutboxClaimed
 )

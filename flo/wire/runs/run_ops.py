@@ -50,6 +50,8 @@ AWAIT: Final = 0xF049
 LIST: Final = 0xF04A
 COMMIT: Final = 0xF04B
 COMMIT_IF: Final = 0xF018
+RANGES_READ: Final = 0xF019
+TXN_CLAIM: Final = 0xF03A
 TXN_COMMIT: Final = 0xF04C
 SEND_ONCE: Final = 0xF04D
 SEARCH: Final = 0xF04F
@@ -181,6 +183,8 @@ ROWS: Final[tuple[Op, ...]] = (
     packed_row(SECRET_SEAL, "secret.seal", NODE, shapes.SECRET_SEAL, shapes.SECRET_BYTES),
     packed_row(SECRET_OPEN, "secret.open", NODE, shapes.SECRET_OPEN, shapes.SECRET_BYTES),
     packed_row(COMMIT_IF, "kv.commit_if", SLOT_WRITE, shapes.COMMIT_IF, shapes.COMMITTED),
+    packed_row(RANGES_READ, "kv.ranges", SLOT_READ, shapes.RANGES_READ, shapes.RANGES),
+    packed_row(TXN_CLAIM, "kv.txn_claim_outbox", TXN_END, shapes.TXN_CLAIM, shapes.CLAIMED),
 )
 
 _NESTED: Final[dict[object, tuple[int, Any]]] = {

@@ -19,6 +19,7 @@ from flo.wire.messages import engine, run
 from flo.wire.messages.engine_terms import POSITION_BYTES_MAX, SYSTEM_KEY_BYTES_MAX
 from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.kv import TxnCommitted
+from flo.wire.messages.kv_ranges import RANGES_MAX, KvRanges, KvRangesRead
 from flo.wire.messages.run_ids import ID_BYTES
 from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
@@ -225,6 +226,15 @@ COMMIT_IF: Final = NamedTupleShape(
 TXN_COMMIT: Final = NamedTupleShape(
     run.TxnCommitWithOutbox, namespace=_NAMESPACE, txn=_U64, posts=_POSTS
 )
+TXN_CLAIM: Final = NamedTupleShape(run.TxnClaimOutbox, namespace=_NAMESPACE, txn=_U64, holder=_U64)
+RANGES_READ: Final = NamedTupleShape(
+    KvRangesRead,
+    namespace=_NAMESPACE,
+    slot=_SLOT,
+    prefixes=ListShape(Blob(0, KEY_WITH_NAMESPACE_BYTES_MAX), RANGES_MAX),
+    single_keys=ListShape(Blob(1, KEY_WITH_NAMESPACE_BYTES_MAX), _CHANGES_MAX),
+    values=FLAG,
+)
 
 _CANCEL_ON = ListShape(
     NamedTupleShape(CancelOnEventRule, event=_NAME, path=ANY_NAME), terms.CANCEL_ON_MAX
@@ -351,6 +361,8 @@ DETAILS: Final = Answer(
 )
 END: Final = Answer(run.RunAwaitResult)
 PAGE: Final = Answer(run.RunPage, 1, runs=_all(_SUMMARY))
+CLAIMED: Final = Answer(run.TxnOutboxClaimed)
+RANGES: Final = Answer(KvRanges)
 COMMITTED: Final = Answer(TxnCommitted)
 ENGINE_TASKS: Final = Answer(engine.EngineTasks, tasks=_all(Answer(engine.EngineTask, task=_TASK)))
 NOTE_PAGE: Final = Answer(engine.RunHistoryPage, notes=_all(Answer(run.RunHistoryEntry)))

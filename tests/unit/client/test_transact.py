@@ -7,6 +7,7 @@ import pytest
 from flo import ConflictError, FloError
 from flo.wire.messages import core as wire
 from flo.wire.messages.kv import TxnCommitted
+from flo.wire.messages.kv_ranges import KvRangesRead
 from flo.wire.messages.reservations import RESERVING
 from flo.wire.messages.run import KvCommitWithOutbox
 from flo.wire.status import Ran, Reason, Refusal
@@ -170,3 +171,9 @@ async def test_values_that_fit_in_no_response_together_are_read_one_by_one(there
     found = await there.client.kv.transact("{a}", lambda txn: txn.mget(["{a}1", "{a}2"]))
     assert [len(each.value) for each in found] == [20_000] * 2
     assert len(there.bodies(wire.KvExists)) == 2
+
+
+async def test_a_range_below_its_level_names_the_upgrade(there):
+    there.answers[KvRangesRead] = Refusal(Reason.UNKNOWN_OP, Ran.NO, "unknown operation")
+    with pytest.raises(FloError, match="needs level 21: finish the upgrade"):
+        await there.client.kv.transact("{a}", lambda txn: anext(txn.items("{a}")))

@@ -174,3 +174,18 @@ def test_it_ends_before_a_session_has_to_keep_too_many_results():
         reserved.takes((DELETE, 2, sequence, 1, NS, COLD, None), 0, other)
     reserved.end_due()
     assert passed[1:] == [delayed]
+
+
+def test_a_reserved_range_delays_inserts_and_overlapping_reservations(cluster, fast):
+    def reserve(client, prefix, ms=500):
+        return client.send(reservation(NS, 0, [b"of " + prefix], ms, [prefix]))
+
+    slow = Client(cluster)
+    assert reserve(slow, b"ho")
+    assert fast.send(KvPut(NS, COLD, b""))
+    insert, wider = fast.send(KvPut(NS, HOT, b"")), reserve(fast, b"h")
+    assert (insert, wider) == ([], [])
+    reserve(slow, b"ho", 0)
+    assert insert
+    assert wider
+    assert slow.reserve(HOT) == []

@@ -73,6 +73,7 @@ from flo.wire.messages.kv import (
     TxnCommit,
     TxnRollback,
 )
+from flo.wire.messages.kv_ranges import KvRangesRead
 from flo.wire.messages.kv_watch import KvDeletePrefix, KvTtl, KvWatch, KvWatchSet
 from flo.wire.messages.member import ClusterFreeze
 from flo.wire.messages.node import ClusterIdentityRequest, NodeListRequest
@@ -255,6 +256,8 @@ BODIES: dict[int, Body] = {
     0xF048: run.RunGet(NS, RUN),
     0xF049: run.RunAwait(NS, RUN),
     0xF04A: run.RunList(NS, SLOT, b"f"),
+    0xF019: KvRangesRead(NS, SLOT, (b"k",), (b"k",)),
+    0xF03A: run.TxnClaimOutbox(NS, 0, 1),
     0xF018: run.KvCommitIf(NS, SLOT, changes=(KvPut(NS, b"f", b"v"),)),
     0xF04B: run.KvCommitWithOutbox(NS, SLOT, changes=(KvPut(NS, b"f", b"v"),)),
     0xF04C: run.TxnCommitWithOutbox(NS, 0, ()),
@@ -312,7 +315,7 @@ def test_operations_of_the_registry_are_served(cluster: SmallCluster, code: int)
     cluster.run(GroupJoin(NS, b"s", b"g", b"c"))
     for before in (0x320, 0xF040, 0xF042, 0xF043):  # A registered worker holds a run.
         cluster.run(BODIES[before])
-    if isinstance(body, TxnCommit | TxnRollback | run.TxnCommitWithOutbox):
+    if isinstance(body, TxnCommit | TxnRollback | run.TxnCommitWithOutbox | run.TxnClaimOutbox):
         begun = cluster.run(TxnBegin(NS, b"k"))
         assert isinstance(begun, TxnBegun)
         body = body._replace(txn=begun.txn)

@@ -42,7 +42,7 @@ def test_a_row_is_complete(row: tuple[int, Op]) -> None:
     assert ("keys" in fields) == (op.routing == "keys")
     assert ("stream" in fields) == (op.routing == "stream")
     begins_or_ends = "routing_key" in fields and not {"key", "keys"} & set(fields)
-    begins_or_ends |= op.name == "kv.txn_commit_posts"  # It has no form with a routing key.
+    begins_or_ends |= op.name in ("kv.txn_commit_posts", "kv.txn_claim_outbox")  # Only by id.
     assert ("run" in fields and "workflow" not in fields) == (op.routing == "run")
     assert ("slot" in fields) == (op.routing == "slot")
     assert begins_or_ends == (op.routing in ("routing_key", "txn"))

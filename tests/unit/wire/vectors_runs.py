@@ -3,6 +3,7 @@ and for those on actions and workers that the SDKs' vectors lack in a revision."
 
 from flo.wire import Body, Done, KvPut, Result, TxnCommitted
 from flo.wire.messages import action, engine, run
+from flo.wire.messages.kv_ranges import KvRanges, KvRangesRead
 from flo.wire.messages.redis import (
     RedisBlockingPop,
     RedisBlockingRead,
@@ -80,6 +81,15 @@ RUNS: dict[str, tuple[Body, Result]] = {
         TxnCommitted(8, 1),
     ),
     "kv.txn_commit_posts": (run.TxnCommitWithOutbox(NS, 7, (START,)), TxnCommitted(8, 2)),
+    "kv.commit_if": (
+        run.KvCommitIf(NS, 3, (), (PUT,), (START,), ((0, b"k", 1, b"digest"),)),
+        TxnCommitted(8, 1),
+    ),
+    "kv.ranges": (
+        KvRangesRead(NS, 3, (b"k",), (b"j",)),
+        KvRanges(((b"digest", ((b"k1", 7, b"v", False),)),), ((0, b"", False),)),
+    ),
+    "kv.txn_claim_outbox": (run.TxnClaimOutbox(NS, 7, 9), run.TxnOutboxClaimed(9)),
     "function.rule": (
         engine.FunctionDefineWithRules(NS, 300, b"f", 1, SETTINGS, b"{}", RULES),
         _FUNCTIONS,
