@@ -69,6 +69,7 @@ ITERATE_BY = {"consume": "iterate_work"}
 """Iterators that SIGTERM ends in good order, and what of the runner does that."""
 
 CALLS_BACK = {
+    "SerializableTransaction.items": ("flo.sync._kv_txn_items", "self._wrapped._range(prefix)"),
     "KVOperations.transact": (
         "flo.sync._kv_transact",
         "lambda: self._wrapped._attempts(routing_key, timeout_ms), function",
