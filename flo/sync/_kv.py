@@ -832,7 +832,7 @@ class KVOperations:
 
         Sends no request: the first operation shows whether the transaction is still open. The
         handle uses this client's namespace. As a context manager it rolls back on exit, unless
-        `commit` was called.
+        `commit` was called. If another object holds outbox writes, only that one can commit.
 
         Args:
             txn_id: The transaction's `id`.

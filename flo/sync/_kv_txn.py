@@ -51,7 +51,7 @@ class Transaction:
     @property
     def outbox(self) -> Outbox:
         """The `Outbox` for writes to any partition and for starting runs. These take effect if and
-        only if this object commits the transaction.
+        only if this object commits the transaction. Once it has a write, others cannot commit.
         """
         return self._wrapped.outbox
 
@@ -170,7 +170,7 @@ class Transaction:
         return self._runner.run(self._wrapped.exists(key))
 
     def scan(self, *_args: object, **_options: object) -> None:
-        """Raises TxnUnsupportedOpError: transactions cannot scan."""
+        """Raises TxnUnsupportedOpError: use `txn.items` in `client.kv.transact`."""
         self._runner.run(self._wrapped.scan(*_args, **_options))
 
     def mget(self, *_args: object, **_options: object) -> None:
@@ -207,6 +207,7 @@ class Transaction:
             NoSuchTransactionError: The transaction was lost. If `outcome` is "unknown", it may have
                 committed earlier: read the keys to find out.
             TxnFinishedError: This object has already ended the transaction.
+            BadRequestError: Another object holds outbox writes. The transaction stays open.
 
         Example:
             txn = client.kv.begin("{a}")
