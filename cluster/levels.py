@@ -76,6 +76,7 @@ _CHANGES_OF_21 = [
     "a node can move any number of entries to the end of its log",
     "a lease that ends through a freeze or a first crash of the engine costs no attempt",
     "a commit can have conditions beside the versions of keys",
+    "a commit can acknowledge messages and records",
 ]
 
 LEVELS: tuple[Level, ...] = (

@@ -9,8 +9,15 @@ from flo._kv_read_set import ReadSet, split_names
 from flo._kv_txn_routing import TxnRouting
 from flo._rpc.caller import RpcCaller, timeout_s
 from flo._validation.names import decode_key, encode_key
+from flo._worker.acks import explained
 from flo.argument_types import Duration
-from flo.exceptions import ConflictError, FloError, RequestTimeoutError, ValidationError
+from flo.exceptions import (
+    ConflictError,
+    FloError,
+    RequestTimeoutError,
+    ServerError,
+    ValidationError,
+)
 from flo.kv_serializable import SerializableTransaction
 from flo.wire.messages.core import Body, KvMget, Result
 from flo.wire.messages.reservations import RESERVED_MS_MAX, reservation
@@ -24,6 +31,7 @@ STARVED_S = 0.2
 _RESERVATIONS_MAX = 3
 _RESERVED_SPARE_S = 0.25
 """A reservation lasts this much beyond twice the attempt before it, unless the commit ends it."""
+_ENDS_ACKS = (Reason.STALE_REPORT, Reason.UNKNOWN_OP)
 
 _T = TypeVar("_T")
 
@@ -132,6 +140,8 @@ class Attempts:
                 if isinstance(error, ConflictError) and error.reason is Reason.CAS_MISMATCH:
                     self._note_conflict(txn, may_starve=True)
                     return False
+                if txn._acks and isinstance(error, ServerError) and error.reason in _ENDS_ACKS:
+                    raise explained(error, "txn.ack") from None
                 failure = error
         # Other errors, such as an invalid key, may come from what the function has read.
         if failure is not None and failure.retryable:
@@ -171,9 +181,11 @@ class Attempts:
             return False
         if self._reserved and not self._reserved.isdisjoint(txn._reads.versions()):
             self._reserved = set()  # The commit ends the reservation.
-        await self._caller().call(
+        caller = self._caller()
+        await caller.call(
             request, partition=self._partition, is_write=True, timeout_ms=self._left_ms()
         )
+        txn._acks.stop_renewing(caller)
         self._turn.note_commit(txn._updated(), self._turn.now() - self._began_at)
         return True
 

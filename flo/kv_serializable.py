@@ -3,6 +3,7 @@
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from typing import TypeAlias, Unpack
 
+from flo._kv_acks import Acks
 from flo._kv_read_set import Read, ReadSet
 from flo._kv_txn_routing import TxnRouting
 from flo._rpc.caller import RpcCaller
@@ -22,6 +23,8 @@ from flo.exceptions import (
 from flo.functions._store.gateway import Gateway
 from flo.functions.outbox import ROOM_BYTES, Outbox, UnsentMessages
 from flo.keywords import TtlKeyword
+from flo.queue_types import Message
+from flo.stream_types import StreamRecord
 from flo.types import GetResult, MGetEntry, PutOptions
 from flo.wire.counters import COUNTER_BYTES, is_text, number_of
 from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvPut
@@ -33,6 +36,7 @@ from flo.wire.tuples import build
 _Change: TypeAlias = KvPut | KvDelete | KvIncr | KvExpire
 
 _READS_MAX = _CHANGES_MAX = 256
+_ACKS_MAX = _CHANGES_MAX - RANGES_MAX
 _FRAMING_BYTES = 48
 _NO_OPTIONS = (None, False, False, None, None, None)
 _MISSING = Read(0, b"", False, 0)
@@ -72,6 +76,7 @@ class SerializableTransaction:
         self._fetch = fetch
         self._changes: dict[bytes, list[_Change]] = {}
         self._change_count = 0
+        self._acks = Acks()
         self._unsent_messages: UnsentMessages | None = None
         self._failure: FloError | None = None
         self._ended = False
@@ -240,6 +245,32 @@ class SerializableTransaction:
         """
         self._add(KvExpire(self._namespace, self._key(key), ttl_of(ttl_ms)))
 
+    async def ack(self, message: Message | StreamRecord) -> None:
+        """Acknowledges a message or record when the transaction commits.
+
+        If it has since been delivered again or acknowledged, `transact` writes nothing and raises
+        LeaseLostError. So the transaction takes effect once for each message. It needs level 21,
+        and can acknowledge up to 240. In a handler, use it with `txn.outbox`, not `ctx.outbox`.
+
+        Args:
+            message: As a queue or consumer group in the transaction's partition delivered it.
+
+        Example:
+            await client.queue.enqueue("{hall}requests", "ada")
+            (message,) = (await client.queue.dequeue("{hall}requests")).messages
+
+            async def book(txn) -> None:
+                await txn.incr("{hall}booked")
+                await txn.ack(message)
+
+            await client.kv.transact("{hall}", book)
+        """
+        self._check_open()
+        self._acks.add(self._routing, self._namespace, message)
+        if len(self._acks) > _ACKS_MAX:
+            self._acks.popitem()
+            raise _too_large(f"acknowledges more than {_ACKS_MAX} messages and records")
+
     async def _read(self, keys: list[bytes]) -> list[GetResult | None]:
         reads = self._reads
         # Another task of the function may write while this one waits.
@@ -302,7 +333,7 @@ class SerializableTransaction:
         """None if it has written nothing."""
         unsent = self._unsent_messages
         posts = () if unsent is None else await unsent.posts()
-        if not self._changes and not posts:
+        if not self._changes and not posts and not self._acks:
             return None
         changes = tuple([change for own in self._changes.values() for change in own])
         expected = tuple([ExpectedVersion(k, read.version) for k, read in self._reads.used.items()])
@@ -312,10 +343,12 @@ class SerializableTransaction:
             size += len(change.value) if isinstance(change, KvPut) else 0
         for key in (*self._reads.used, *self._reads.used_ranges):
             size += len(key) + _FRAMING_BYTES
+        for origin, _ in self._acks.values():
+            size += sum(map(len, origin)) + _FRAMING_BYTES
         if size > ROOM_BYTES:
             raise _too_large(f"has {size} bytes with its outbox, but at most {ROOM_BYTES} fit")
         commit = KvCommitWithOutbox(self._namespace, self._partition, expected, changes, posts)
-        conditions = self._reads.range_conditions()
+        conditions = (*self._acks, *self._reads.range_conditions())
         return KvCommitIf(*commit, conditions) if conditions else commit
 
     def _key(self, key: str | bytes) -> bytes:

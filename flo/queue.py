@@ -9,6 +9,7 @@ from typing import Unpack, cast
 
 from flo._rpc.caller import RpcCaller
 from flo._rpc.retry_loop import persist
+from flo._util.delivered import set_origin
 from flo._util.signals import listening, watching
 from flo._validation.batches import items_of
 from flo._validation.checks import (
@@ -706,7 +707,9 @@ class QueueOperations:
             wait_ms=wait_ms,
             returns=returns,
         )
-        return messages_of(result)
+        found = messages_of(result)
+        set_origin(found.messages, namespace, name)
+        return found
 
     def _acknowledger(self, queue: str, namespace: str | None) -> QueueAcknowledger:
         return QueueAcknowledger(self._caller, *self._place(queue, namespace))

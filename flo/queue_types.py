@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from enum import IntEnum
 
-from flo._codec.readable import Readable
+from flo._util.delivered import Delivered
 from flo.argument_types import Duration, Payload
 
 
@@ -213,7 +213,7 @@ class QueueItem:
 
 
 @dataclass
-class Message(Readable):
+class Message(Delivered):
     """A message from a queue.
 
     Attributes:

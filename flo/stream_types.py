@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from enum import IntEnum
 
-from flo._codec.readable import Readable
+from flo._util.delivered import Delivered
 from flo.argument_types import Duration, Payload
 from flo.wire.messages.group import GroupMode as GroupMode
 
@@ -94,7 +94,7 @@ class StorageTier(IntEnum):
 
 
 @dataclass
-class StreamRecord(Readable):
+class StreamRecord(Delivered):
     """A record read from a stream.
 
     Attributes:

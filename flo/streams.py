@@ -7,6 +7,7 @@ from typing import Unpack, cast
 
 from flo._rpc.caller import RpcCaller
 from flo._rpc.retry_loop import persist
+from flo._util.delivered import set_origin
 from flo._validation.batches import items_of
 from flo._validation.checks import (
     age_s_of,
@@ -670,7 +671,9 @@ class StreamOperations:
             place_of(start_id),
             records_limit(count),
         )
-        return claim_result(await self._write(body, name, timeout_ms))
+        found = claim_result(await self._write(body, name, timeout_ms))
+        set_origin(found.records, namespace, name, body.group, body.consumer)
+        return found
 
     async def group_pending(
         self,
@@ -1100,7 +1103,9 @@ class StreamOperations:
             returns=returns,
             expires=expires,
         )
-        return read_result(result)
+        found = read_result(result)
+        set_origin(found.records, namespace, name, body.group, body.consumer)
+        return found
 
     def _group_acknowledger(
         self, stream: str, group: str, consumer: str, space: str | None

@@ -2,7 +2,8 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import Protocol, TypeAlias, TypeVar, cast
+from functools import cached_property
+from typing import TYPE_CHECKING, Protocol, TypeAlias, TypeVar, cast
 
 from flo._codec.payloads import construct, parse
 from flo._validation.checks import block_ms_of, ms_within, number_of, within
@@ -12,6 +13,9 @@ from flo.queue_types import Message
 from flo.stream_types import StreamID, StreamRecord
 from flo.wire.limits import LEASE_MS_MAX, QUEUE_COUNT_MAX, READ_LIMIT_MAX
 from flo.wire.messages.outcomes import DeliveryOutcome
+
+if TYPE_CHECKING:
+    from flo.functions.outbox import Outbox
 
 WORKER_BLOCK_MS_DEFAULT = 30_000
 
@@ -108,6 +112,7 @@ class DeliveryContext:
     an outage.
 
     In a context that you construct yourself, as in a test, `ack`, `nack` and `touch` do nothing.
+    Its `outbox` checks writes and discards them; assign a mock to see them.
     """
 
     _delivery_handle: DeliveryHandle | None = None
@@ -116,6 +121,23 @@ class DeliveryContext:
     def payload(self) -> bytes:
         """The payload of the message or record."""
         raise NotImplementedError
+
+    @cached_property
+    def outbox(self) -> "Outbox":
+        """The `Outbox` for writes to any partition and for starting runs.
+
+        They commit with the acknowledgement, so they take effect once however often the handler
+        runs. They are discarded if it raises or calls `nack`, or if another consumer has received
+        the message. After `ack` or `nack`, a write raises `TxnFinishedError`.
+
+        Writes to other partitions arrive after the commit. One that its target rejects, such as
+        `incr` of text, is dropped. If a limit, a freeze, an outage or a cluster below level 21
+        stops the commit, the message comes again without using an attempt. On a `CONSUME` queue it
+        cannot, so the writes take effect at most once.
+        """
+        from flo._delivery_outbox import outbox_of
+
+        return outbox_of(self)
 
     def text(self) -> str:
         """Returns the payload decoded as UTF-8.
@@ -148,7 +170,7 @@ class DeliveryContext:
         return cast(_T, construct(self.payload, cls))
 
     async def ack(self) -> None:
-        """Acknowledges the message now. A later exception in the handler does not undo this.
+        """Acknowledges the message and commits `outbox` now. A later exception does not undo this.
 
         Raises:
             LeaseLostError: Another consumer has since received the message.

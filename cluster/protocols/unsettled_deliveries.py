@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from flo.wire.messages.group import GroupAck, GroupNack, GroupSettle, RecordOutcomeReport
-from flo.wire.messages.outcomes import DeliveryOutcome
+from flo.wire.messages.outcomes import ACK_MESSAGE, ACK_RECORD, DeliveryOutcome
 from flo.wire.messages.queue import MessageOutcomeReport, QueueAck, QueueNack, QueueSettle
+from flo.wire.messages.run import KvCommitIf
+from flo.wire.messages.stream import StreamId
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from flo.wire.messages.core import Body
     from flo.wire.messages.deliveries import Settle
-    from flo.wire.messages.stream import StreamId
 
 HELD_MAX = 8_192
 """Above so many deliveries, no response of the connection adds to them: their leases end by
@@ -75,6 +77,20 @@ class UnsettledDeliveries:
         elif isinstance(request, (GroupAck, GroupNack)):
             group = (request.namespace, request.stream, request.group)
             self._size -= _forget(self._records, group, request.ids)
+        elif isinstance(request, KvCommitIf):
+            for condition in request.conditions:
+                with suppress(TypeError, ValueError):  # Its fields are checked later.
+                    self._committed(request.namespace, condition)
+
+    def _committed(self, namespace: bytes, condition: tuple[Any, ...]) -> None:
+        kind, *fields = condition
+        if kind == ACK_MESSAGE:
+            queue, sequence, _ = fields
+            self._size -= _forget(self._messages, (namespace, queue), [sequence])
+        elif kind == ACK_RECORD:
+            stream, name, _, ms, sequence, _ = fields
+            group = (namespace, stream, name)
+            self._size -= _forget(self._records, group, [StreamId(ms, sequence)])
 
     def reports(self) -> list[Settle]:
         """Reports that bring everything back, one for each queue and group."""

@@ -9,15 +9,19 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple, TypeAlias, cast
 
 from flo._rpc.caller import RpcCaller
+from flo._util.delivered import Origin
 from flo._validation.stream_arguments import place_of
 from flo.argument_types import Duration
+from flo.exceptions import FloError, LeaseLostError, ServerError
 from flo.queue_types import MessageSeq
 from flo.stream_types import StreamID
 from flo.wire.messages import group as group_messages
 from flo.wire.messages import queue as queue_messages
 from flo.wire.messages.core import Body, Result
-from flo.wire.messages.outcomes import DeliveryOutcome, SettleResult
+from flo.wire.messages.outcomes import ACK_MESSAGE, ACK_RECORD, DeliveryOutcome, SettleResult
+from flo.wire.messages.run import Condition
 from flo.wire.routing import stream_home
+from flo.wire.status import Reason
 
 Key: TypeAlias = int | StreamID
 """The number of a message or the id of a record, with the token of its delivery if it has one."""
@@ -36,6 +40,26 @@ def token_of(key: Key) -> int:
     return key.token if isinstance(key, MessageSeq | StreamID) else 0
 
 
+def ack_condition(origin: Origin, key: Key) -> Condition:
+    """Makes a commit acknowledge a delivery, and depend on it."""
+    _, *names = origin
+    if isinstance(key, StreamID):
+        return ACK_RECORD, *names, key.timestamp_ms, key.sequence, key.token
+    return ACK_MESSAGE, *names, int(key), token_of(key)
+
+
+def explained(error: ServerError, what: str) -> FloError:
+    """The error for a refused commit with such a condition."""
+    if error.reason is Reason.STALE_REPORT:
+        return LeaseLostError(
+            f"the commit with {what} wrote nothing: its message or record has since been "
+            "delivered again, acknowledged, removed or made a dead letter. Stop handling it"
+        )
+    if error.reason is Reason.UNKNOWN_OP:
+        error.args = (f"{what} needs a cluster at level 21: finish the upgrade to 0.19.0",)
+    return error
+
+
 class Acknowledger:
     """Takes the reports of one queue or group."""
 
@@ -43,9 +67,10 @@ class Acknowledger:
         self, caller: Callable[[], RpcCaller], where: tuple[bytes, ...], home: bytes
     ) -> None:
         """`home` is the key whose partition has the queue or group."""
-        self._caller = caller
+        self.caller = caller
         self.where = where
-        self._home = home
+        self.origin: Origin = where
+        self.home = home
         self.settles = False
         """Whether the server is known to hand out tokens: then it understands every outcome."""
 
@@ -71,7 +96,7 @@ class Acknowledger:
         timeout_ms: Duration | None = None,
     ) -> None:
         """Reports one outcome of all these deliveries, for the program. Raises FloError."""
-        self._caller().kept.release(self.where, keys)
+        self.caller().kept.release(self.where, keys)
         await self._report_alike(keys, outcome, ms, timeout_ms)
 
     async def _report_alike(
@@ -93,8 +118,8 @@ class Acknowledger:
         return cast(SettleResult, await self._send(self._settlement(reports), timeout_ms)).lost
 
     async def _send(self, body: Body, timeout_ms: Duration | None) -> Result:
-        caller = self._caller()
-        partition = caller.partition_of(self.where[0], self._home)
+        caller = self.caller()
+        partition = caller.partition_of(self.where[0], self.home)
         return await caller.call(body, partition=partition, is_write=True, timeout_ms=timeout_ms)
 
     def _settlement(self, reports: Sequence[DeliveryReport]) -> Body:
@@ -139,7 +164,7 @@ class GroupAcknowledger(Acknowledger):
         self, caller: Callable[[], RpcCaller], where: tuple[bytes, bytes, bytes], consumer: bytes
     ) -> None:
         super().__init__(caller, where, stream_home(where[1]))
-        self._where = (*where, consumer)
+        self.origin = self._where = (*where, consumer)
 
     def _settlement(self, reports: Sequence[DeliveryReport]) -> Body:
         return group_messages.GroupSettle(

@@ -5,14 +5,14 @@ import logging
 from collections.abc import Callable, Container, Iterable, Sequence
 from functools import partial
 from time import perf_counter, time_ns
-from typing import NamedTuple, Protocol
+from typing import NamedTuple, Protocol, cast
 
 from flo._rpc.observer import ClientEvent
 from flo._worker.acks import Acknowledger, DeliveryReport, Key, token_of
 from flo._worker.handler import retry_delay_ms
 from flo._worker.leases import LEASE_MS, DeliveryLeases, Filed
 from flo._worker.ordering import OrderingGroups
-from flo._worker.postponing import is_refusal, postponement
+from flo._worker.postponing import is_refusal, may_commit_later, postponement
 from flo.exceptions import FloError, LeaseLostError, NonRetryableError
 from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.worker_types import DeliveryContext
@@ -66,8 +66,28 @@ class DeliverySource(Protocol):
         ...
 
 
+class PendingWrites(Protocol):
+    """The outbox of a delivery; false while it is empty."""
+
+    lock: asyncio.Lock
+
+    def __len__(self) -> int: ...
+
+    def clear(self) -> None: ...
+
+    async def commit(self, key: Key, *, may_repeat: bool) -> None:
+        """With `may_repeat`, the next call learns an unknown outcome. Raises FloError."""
+        ...
+
+
 class InFlightDelivery:
     """A delivery that the worker holds. Implements `DeliveryHandle`."""
+
+    outbox: PendingWrites | None = None
+    is_closed = False
+    """The outbox takes no more writes."""
+    _commit_error: FloError | None = None
+    """One that a later delivery need not meet."""
 
     def __init__(self, consumer: "Consumer", taken: FetchedDelivery) -> None:
         self.consumer = consumer
@@ -96,10 +116,33 @@ class InFlightDelivery:
         return self.is_lost or self.outcome is not None
 
     def is_postponed_by(self, error: Exception) -> bool:
-        return not self.is_over and token_of(self.key) > 0 and is_refusal(error)
+        is_excused = error is self._commit_error or is_refusal(error)
+        return is_excused and not self.is_over and token_of(self.key) > 0
+
+    async def commit(self, *, may_repeat: bool = False) -> None:
+        """Commits the outbox with the acknowledgement, unless it is over. Raises FloError."""
+        assert self.outbox is not None
+        self.is_closed = True
+        async with self.outbox.lock:
+            while not self.is_over:
+                key, self.is_asking = self.key, True
+                try:
+                    await self.outbox.commit(key, may_repeat=may_repeat)
+                    self.consumer.note_commit(self)
+                except LeaseLostError:
+                    if self.key is key:  # Otherwise it has come back to this worker meanwhile.
+                        self.consumer.note_stale(self)
+                        raise
+                except FloError as error:
+                    self._commit_error = error if may_commit_later(error) else None
+                    raise
+                finally:
+                    self.is_asking = False
 
     async def settle(self, outcome: DeliveryOutcome, ms: int | None = None) -> None:
-        if not self.is_over:
+        if self.outbox and outcome is DeliveryOutcome.DONE:
+            await self.commit(may_repeat=True)
+        elif not self.is_over:
             self.is_asking = True
             try:
                 filed = await asyncio.shield(self.consumer.settle(self, outcome, ms))
@@ -129,6 +172,8 @@ class Consumer:
         self.name = name
         self.source = source
         self.deliveries: dict[Key, InFlightDelivery] = {}
+        self.committer: object = None
+        """Set by the first use of an outbox, which is of a higher layer."""
         self._begin = begin
         self._on_room = on_room
         self._leases = DeliveryLeases(source.acknowledger, LEASE_MS, self._on_lost)
@@ -181,6 +226,18 @@ class Consumer:
             return filed
         return self._end(delivery, [DeliveryReport(delivery.key, outcome, ms)])
 
+    def note_commit(self, delivery: InFlightDelivery) -> None:
+        """Its outbox has acknowledged it."""
+        delivery.outcome = DeliveryOutcome.DONE
+        self._leases.release([delivery.key])
+        self._forget(delivery)
+
+    def note_stale(self, delivery: InFlightDelivery) -> None:
+        """Its commit was refused. What is behind it in its ordering group must not commit first."""
+        delivery.is_lost = True
+        if delivery.outcome is None and self.deliveries.get(delivery.key) is delivery:
+            self.settle(delivery, DeliveryOutcome.BACK)
+
     def _end(
         self, delivery: InFlightDelivery, reports: list[DeliveryReport]
     ) -> asyncio.Future[Filed]:
@@ -191,6 +248,8 @@ class Consumer:
 
     def finish(self, delivery: InFlightDelivery, error: Exception | None) -> None:
         """The handler has ended: reports the outcome, and begins what has waited for it."""
+        if delivery.outbox is not None:
+            delivery.outbox.clear()  # It is in a reference cycle.
         if delivery.is_lost:
             self._forget(delivery)
         elif error is not None and delivery.is_postponed_by(error):
@@ -222,6 +281,9 @@ class Consumer:
 
     def release(self, keys: Iterable[object]) -> None:
         self._leases.release(keys)
+        for key in keys:
+            if delivery := self.deliveries.get(cast(Key, key)):
+                delivery.is_closed = True
 
     async def give_back(self) -> None:
         filed = self._return(self._waiting())
@@ -297,7 +359,8 @@ class Consumer:
                 )
             return
         for delivery in deliveries:
-            if delivery.key in result and delivery.outcome is not DeliveryOutcome.UNSEEN:
+            is_news = not delivery.is_lost and delivery.outcome is not DeliveryOutcome.UNSEEN
+            if delivery.key in result and is_news:
                 _logger.warning("%s: %s", self.name, lease_lost(delivery))
 
     def _on_lost(self, key: Key) -> None:

@@ -204,6 +204,8 @@ class WorkerLoop:
             _, error, is_late = await run_handler(
                 partial(self._handler, delivery.take_context()), limit_s
             )
+            if error is None and delivery.outbox:
+                _, error, is_late = await run_handler(delivery.commit)
             if error is not None and delivery.is_postponed_by(error):
                 await asyncio.sleep(SLOT_PAUSE_S)
         except asyncio.CancelledError as cancellation:

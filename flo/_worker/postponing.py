@@ -40,6 +40,12 @@ def is_refusal(error: BaseException | None) -> bool:
     return False
 
 
+def may_commit_later(error: FloError) -> bool:
+    """Whether the commit of an outbox has failed through no fault of its handler."""
+    is_passing = error.retryable or error.outcome == "unknown" or error.code == "UNKNOWN_OP"
+    return is_passing and NEVER_FITS not in str(error)
+
+
 def log_postponed(work: object, error: BaseException) -> None:
     _logger.warning("%s is postponed without using an attempt: %s", work, error)
 

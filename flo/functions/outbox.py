@@ -268,7 +268,8 @@ class Outbox(_OutboxWriterBase):
     """A transactional outbox for writes to any partition: `txn.outbox` or `ctx.outbox`.
 
     Its methods buffer writes, and are not awaited. The writes are committed with the transaction,
-    or when the run next saves its progress, and then execute exactly once.
+    with a handler's acknowledgement, or when the run next saves its progress, and then execute
+    exactly once.
 
     Example:
         async with client.kv.transaction("{order:7}") as txn:

@@ -35,6 +35,7 @@ from flo.wire.messages.engine_terms import ENGINE, REGISTRY, system_key
 from flo.wire.messages.export import KNOWS_ENGINE, KNOWS_MEMBERS, ExportRead, ExportRowKind
 from flo.wire.messages.kv import NamespaceList, TxnBegin, TxnCommit, TxnRollback
 from flo.wire.messages.kv_watch import KvWatch, KvWatchCursor
+from flo.wire.messages.outcomes import ACK_MESSAGE
 from flo.wire.messages.queue import QueueDequeue, QueueEnqueue
 from flo.wire.messages.run_ids import new_id
 from flo.wire.messages.run_messages import RunSendOnce
@@ -136,6 +137,17 @@ async def test_a_transaction_is_unknown_in_other_namespaces(a, b):
     committed = await b.do(TxnCommit(B, b"t", txn))
     assert {reason(await a.ask(each)) for each in tries} == {Reason.NO_SUCH_TRANSACTION}
     assert await b.do(TxnCommit(B, b"t", txn)) == committed
+
+
+async def test_a_commit_acknowledges_and_posts_only_in_its_namespace(a, b):
+    await b.do(QueueEnqueue(B, b"acked", b"job"))
+    (message,) = (await b.do(QueueDequeue(B, b"acked"))).messages
+    acks = ((ACK_MESSAGE, b"acked", message.sequence, 1),)
+    commit = run.KvCommitIf(B, 0, conditions=acks)
+    assert is_denied(await a.ask(commit))
+    assert reason(await a.ask(commit._replace(namespace=A))) is Reason.NOT_FOUND
+    assert is_denied(await b.ask(commit._replace(posts=(kv.KvIncr(A, b"n"),))))
+    await b.do(commit)
 
 
 async def test_a_waiting_call_ends_when_its_connection_takes_another_key(nodes, a):

@@ -65,7 +65,13 @@ def commit_if(context: Context, command: tuple[Any, ...]) -> Result:
         refusal = CONDITIONS[kind].refuse(context, *fields)
         if refusal is not None:
             return refusal
-    return commit(context, command[:COMMIT_CONDITIONS_AT])
+    result = commit(context, command[:COMMIT_CONDITIONS_AT])
+    if result[STATUS_AT] == 0:
+        for kind, *fields in command[COMMIT_CONDITIONS_AT]:
+            apply = CONDITIONS[kind].apply
+            if apply is not None:
+                apply(context, *fields)
+    return result
 
 
 def commit(context: Context, command: CommitCommand) -> Result:

@@ -35,6 +35,11 @@ class DeliveryOutcome(IntEnum):
 
 _OUTCOMES: Final[tuple[DeliveryOutcome, ...]] = tuple(DeliveryOutcome)
 
+ACK_MESSAGE: Final = 2
+"""A condition of a commit, with queue, sequence number and token."""
+ACK_RECORD: Final = 3
+"""A condition of a commit, with stream, group, consumer, the two parts of the id, and token."""
+
 
 class RetryBackoff(NamedTuple):
     """The pause after a failure: `first_ms`, doubled after each further one, at most `max_ms`."""
