@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partialmethod
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from cluster.assembly.status import build
 from cluster.control.topology import CONTROL
@@ -36,7 +36,8 @@ from cluster.storage.wal_buffer import WriteBatch
 from cluster.storage.wal_writer import SegmentWriter
 from flo.wire.messages.deliveries import delivers, without_deliveries
 from flo.wire.messages.outcomes import DeliveryOutcome
-from flo.wire.runs.run_ops import COMMIT
+from flo.wire.runs.run_ops import COMMIT, COMMIT_IF
+from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.raft.group import RaftGroup
@@ -150,6 +151,12 @@ def _commit_unvalidated(context: Context, command: CommitCommand) -> Result:
     return RULES.handlers[COMMIT](context, command)
 
 
+def _commit_if_stale(context: Context, command: tuple[Any, ...]) -> Result:
+    result = RULES.handlers[COMMIT_IF](context, command)
+    is_stale = result[0] == Reason.STALE_REPORT
+    return RULES.handlers[COMMIT](context, command[:-1]) if is_stale else result
+
+
 def _ack_twice(context: Context, command: layouts.SettleCommand) -> Result:
     result = RULES.handlers[command[0]](context, command)
     if command[0] == layouts.SETTLE and all(each[2] != DeliveryOutcome.DONE for each in command[6]):
@@ -186,6 +193,7 @@ DEFECTS = {
     "skipped-dedup": "A retried request is applied twice.",
     "stranded-delivery": "A stopping node drops its last deliveries, and keeps their leases.",
     "unvalidated-reads": "After a change of leader, commits ignore what their transactions read.",
+    "stale-commit": "A handler's outbox commits although another consumer has its message.",
 }
 
 PATCHES: dict[str, tuple[MethodPatch, ...]] = {
@@ -210,6 +218,7 @@ PATCHES: dict[str, tuple[MethodPatch, ...]] = {
         _with_each_new_leader(_skip_reads),
         _with_handler(_commit_unvalidated, COMMIT),
     ),
+    "stale-commit": (_with_handler(_commit_if_stale, COMMIT_IF),),
 }
 
 

@@ -11,6 +11,7 @@ import pytest
 from bench.chaos import defects, small_node
 from bench.chaos.catalog import GROUPS, possible
 from bench.chaos.loads.keys import KeyLoad
+from bench.chaos.loads.pipeline import PipelineLoad
 from bench.chaos.loads.queues import QueueLoad
 from bench.chaos.loads.transactions import TransactionLoad
 from bench.chaos.result import CheckStatus
@@ -161,6 +162,7 @@ REVEALED = {
     "skipped-dedup": (QueueLoad, "cut answers of a node", "duplicated message"),
     "stranded-delivery": (QueueLoad, "terminate a node", "stranded"),
     "unvalidated-reads": (TransactionLoad, "terminate a node", "lost update|skew"),
+    "stale-commit": (PipelineLoad, "terminate a node", "processed twice"),
 }
 """The load, the fault, and what the judge says."""
 

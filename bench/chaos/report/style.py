@@ -24,6 +24,7 @@ _LOADS = (
     ("#2f8f63", "#3fa877"),
     ("#9bd3a4", "#b0e0b7"),
     ("#8763cf", "#9a7be0"),
+    ("#cbb8ee", "#d6c7f3"),
 )
 """Strong and pale take turns, so that neighbours differ without colour vision. Red and amber are
 kept for trouble."""
