@@ -11,6 +11,8 @@ from flo.argument_types import Duration, Payload
 from flo.functions.outbox import Outbox
 from flo.keywords import TtlKeyword
 from flo.kv_serializable import SerializableTransaction as AsyncSerializableTransaction
+from flo.queue_types import Message
+from flo.stream_types import StreamRecord
 from flo.sync._kv_txn_items import items
 from flo.sync._runner import Runner
 from flo.types import GetResult, MGetEntry, PutOptions
@@ -176,3 +178,25 @@ class SerializableTransaction:
             client.kv.transact("{a}", lambda txn: txn.expire("{a}1", 60_000))
         """
         self._runner.run(self._wrapped.expire(key, ttl_ms))
+
+    def ack(self, message: Message | StreamRecord) -> None:
+        """Acknowledges a message or record when the transaction commits.
+
+        If it has since been delivered again or acknowledged, `transact` writes nothing and raises
+        LeaseLostError. So the transaction takes effect once for each message. It needs level 21,
+        and can acknowledge up to 240. In a handler, use it with `txn.outbox`, not `ctx.outbox`.
+
+        Args:
+            message: As a queue or consumer group in the transaction's partition delivered it.
+
+        Example:
+            client.queue.enqueue("{hall}requests", "ada")
+            (message,) = (client.queue.dequeue("{hall}requests")).messages
+
+            def book(txn) -> None:
+                txn.incr("{hall}booked")
+                txn.ack(message)
+
+            client.kv.transact("{hall}", book)
+        """
+        self._runner.run(self._wrapped.ack(message))
