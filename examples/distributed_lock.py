@@ -57,7 +57,7 @@ async def main(endpoints: str = "localhost:9000,localhost:9001,localhost:9002") 
             print("second has written:", await write_report(client, "second", second.token))
             print("first has written:", await write_report(client, "first", first.token))
         report = await client.kv.get(REPORT)
-        print("the report is by", report.value.decode().split()[1] if report else "nobody")
+        print("the report is by", report.text().split()[1] if report else "nobody")
 
 
 if __name__ == "__main__":

@@ -62,7 +62,7 @@ async def place_orders(client: FloClient) -> None:
     await run.send("approval", True)
     print("approved:", await run.result(timeout="1m"))
     stored = await client.kv.get("label:7", wait="1m")
-    print("the outbox has stored:", stored.value.decode() if stored else None)
+    print("the outbox has stored:", stored.text() if stored else None)
 
     run = await client.start(fulfil, Order("8", 250))
     await run.send("approval", False)

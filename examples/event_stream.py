@@ -32,7 +32,7 @@ async def bill(client: FloClient) -> None:
 
     async def handle(ctx: StreamContext) -> None:
         # The record is done when this returns, and comes again when it raises.
-        print(f"billing: {ctx.payload.decode()}, by {ctx.headers['by']}")
+        print(f"billing: {ctx.text()}, by {ctx.headers['by']}")
         if ctx.payload == b"paid":
             worker.stop()  # A real one goes on until its program is told to end.
 
@@ -46,14 +46,14 @@ async def audit(client: FloClient) -> None:
     """A second group has its own place in the stream, and begins with the first record."""
     taken = await client.stream.group_read(STREAM, "audit", "auditor-1", count=100)
     for record in taken.records:
-        print("audit:", record.payload.decode())
+        print("audit:", record.text())
     await client.stream.group_ack(STREAM, "audit", [record.id for record in taken.records])
 
 
 async def follow(client: FloClient, after: StreamID) -> None:
     """Without a group: each program that follows gets every record, and remembers its place."""
     async for record in client.stream.follow(STREAM, start=after.next()):
-        print("live:", record.payload.decode())
+        print("live:", record.text())
         if record.payload == b"sent":
             return
 

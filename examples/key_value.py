@@ -23,7 +23,7 @@ async def main(endpoints: str = "localhost:9000,localhost:9001,localhost:9002") 
         await kv.put("user:7", b"Ada")
         for key in ("user:7", "user:9"):
             found = await kv.get(key)
-            print(key, "is", found.value.decode() if found else "missing")
+            print(key, "is", found.text() if found else "missing")
 
         # Only what nobody has changed since it was read is overwritten.
         seen = await kv.get("user:7")
@@ -40,10 +40,10 @@ async def main(endpoints: str = "localhost:9000,localhost:9001,localhost:9002") 
         except ConflictError:
             print("user:8 was there already")
 
-        names = (await kv.scan("user:")).names
+        names = [key async for key in kv.keys("user:")]
         print("the names:", ", ".join(names))
         entries = await kv.mget(names)
-        print(", ".join(entry.value.decode() for entry in entries))
+        print(", ".join(entry.text() for entry in entries))
 
         await kv.delete("user:8")
         deleted, again = await kv.delete("user:7"), await kv.delete("user:7")

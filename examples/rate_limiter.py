@@ -18,18 +18,14 @@ from flo import FloClient, SerializableTransaction
 
 WINDOW_S = 60
 # Longer than the window, so that clocks that differ a little do not matter.
-KEEP_MS = 2 * WINDOW_S * 1000
+KEEP_S = 2 * WINDOW_S
 
 
 async def allow(client: FloClient, user: str, limit: int, now: float) -> bool:
     """Whether the user may do one more request now. Costs one increment; a refusal counts too."""
     # The window is part of the key: an old count is never taken for a new one.
     key = f"{user}:{now // WINDOW_S:.0f}"
-    count = (await client.kv.incr(key)).value
-    if count == 1:
-        # A program that dies before this leaves a small key behind, and no wrong count.
-        await client.kv.expire(key, KEEP_MS)
-    return count <= limit
+    return (await client.kv.incr(key, ttl=KEEP_S)).value <= limit
 
 
 async def allow_both(client: FloClient, limits: dict[str, int], now: float) -> bool:
@@ -44,7 +40,7 @@ async def allow_both(client: FloClient, limits: dict[str, int], now: float) -> b
         if any(counts[key] >= limit for key, limit in keys.items()):
             return False
         for key, count in counts.items():
-            await txn.put(key, b"%d" % (count + 1), ttl=KEEP_MS / 1000)
+            await txn.put(key, count + 1, ttl=KEEP_S)
         return True
 
     return await client.kv.transact(next(iter(keys)), count_all)
@@ -69,7 +65,7 @@ async def main(endpoints: str = "localhost:9000,localhost:9001,localhost:9002") 
             answers = [await allow_both(client, limits, now) for _ in range(tries)]
             print(f"{user} of acme:", words(answers))
         found = await client.kv.get(f"{acme}:{now // WINDOW_S:.0f}")
-        print(f"{found.value.decode() if found else 0} of 5 requests of acme were counted")
+        print(f"{found.text() if found else 0} of 5 requests of acme were counted")
 
 
 if __name__ == "__main__":

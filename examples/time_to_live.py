@@ -17,14 +17,14 @@ from flo import FloClient, NotFoundError
 
 
 async def cached(
-    client: FloClient, key: str, ttl_ms: int, load: Callable[[], Awaitable[bytes]]
+    client: FloClient, key: str, ttl: str, load: Callable[[], Awaitable[bytes]]
 ) -> bytes:
     """What is kept under the key, or else what `load` gives, which is then kept for a while."""
     found = await client.kv.get(key)
     if found is not None:
         return found.value
     value = await load()
-    await client.kv.put(key, value, ttl=ttl_ms / 1000)
+    await client.kv.put(key, value, ttl=ttl)
     return value
 
 
@@ -37,7 +37,7 @@ async def main(endpoints: str = "localhost:9000,localhost:9001,localhost:9002") 
     async with FloClient(endpoints, namespace="example-ttl") as client:
         await client.kv.delete("weather:oslo")
         for _ in range(2):
-            value = await cached(client, "weather:oslo", 60_000, weather)
+            value = await cached(client, "weather:oslo", "1m", weather)
             print("Oslo:", value.decode())
 
         await client.kv.put("session:9", b"token", ttl="1m")

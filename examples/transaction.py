@@ -28,17 +28,17 @@ async def move(client: FloClient, source: str, target: str, amount: int) -> None
         # Runs again if a balance has changed before the commit. An exception changes nothing.
         for key, change in ((source, -amount), (target, amount)):
             found = await txn.get(key)
-            balance = int(found.value) if found else 0
+            balance = found.into(int) if found else 0
             if balance + change < 0:
                 raise InsufficientFundsError(f"{balance} is less than {amount}")
-            await txn.put(key, b"%d" % (balance + change))
+            await txn.put(key, balance + change)
 
     await client.kv.transact(source, transfer)
 
 
 async def show(client: FloClient) -> None:
     ada, bob = await client.kv.mget([ADA, BOB])
-    print(f"Ada has {ada.value.decode()}, Bob has {bob.value.decode()}")
+    print(f"Ada has {ada.text()}, Bob has {bob.text()}")
 
 
 async def main(endpoints: str = "localhost:9000,localhost:9001,localhost:9002") -> None:

@@ -3,17 +3,16 @@
 Prints:
 
     order 1 for Ada is done
-    failed, try 1: {"order": 2}
+    failed, try 1: {"order":2}
     order 3 for Cy is done
-    failed, try 2: {"order": 2}
-    failed, try 3: {"order": 2}
-    dead letters: {"order": 2}
+    failed, try 2: {"order":2}
+    failed, try 3: {"order":2}
+    dead letters: {"order":2}
     order 2 for nobody is done
     left: 0 messages, 0 dead letters
 """
 
 import asyncio
-import json
 import sys
 from collections.abc import Callable
 from uuid import uuid4
@@ -27,9 +26,7 @@ ORDERS = ({"order": 1, "name": "Ada"}, {"order": 2}, {"order": 3, "name": "Cy"})
 async def produce(client: FloClient, batch: str) -> None:
     for order in ORDERS:
         # A producer that died may begin anew: what it had put there already is not stored twice.
-        await client.queue.enqueue(
-            QUEUE, json.dumps(order).encode(), dedup_key=f"{batch}-{order['order']}"
-        )
+        await client.queue.enqueue(QUEUE, order, dedup_key=f"{batch}-{order['order']}")
 
 
 async def consume(client: FloClient, handle: Callable[[Message], None]) -> None:
@@ -38,7 +35,7 @@ async def consume(client: FloClient, handle: Callable[[Message], None]) -> None:
         try:
             handle(message)
         except Exception:
-            print(f"failed, try {message.delivery_count}: {message.payload.decode()}")
+            print(f"failed, try {message.delivery_count}: {message.text()}")
             # It comes again, until it was delivered `max_attempts` times.
             await client.queue.nack(QUEUE, [message.seq])
         else:
@@ -46,12 +43,12 @@ async def consume(client: FloClient, handle: Callable[[Message], None]) -> None:
 
 
 def handle_order(message: Message) -> None:
-    order = json.loads(message.payload)
+    order = message.json()
     print(f"order {order['order']} for {order['name']} is done")
 
 
 def handle_any_order(message: Message) -> None:
-    order = json.loads(message.payload)
+    order = message.json()
     print(f"order {order['order']} for {order.get('name', 'nobody')} is done")
 
 
@@ -77,7 +74,7 @@ async def main(endpoints: str = "localhost:9000,localhost:9001,localhost:9002") 
         await until_empty(client, handle_order)
 
         letters = (await client.queue.dlq_list(QUEUE)).messages
-        print("dead letters:", ", ".join(letter.payload.decode() for letter in letters))
+        print("dead letters:", ", ".join(letter.text() for letter in letters))
         # Somebody looks at them, mends the consumer, and gives them another chance.
         await client.queue.dlq_requeue(QUEUE, [letter.seq for letter in letters])
         await until_empty(client, handle_any_order)

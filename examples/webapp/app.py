@@ -65,7 +65,7 @@ async def read_profile(request: Request) -> JSONResponse:
     found = await client_of(request, "profiles").kv.get(request.path_params["name"])
     if found is None:
         raise HTTPException(404, "no such profile")
-    return JSONResponse({"text": found.value.decode()}, headers={"ETag": f'"{found.version}"'})
+    return JSONResponse({"text": found.text()}, headers={"ETag": f'"{found.version}"'})
 
 
 async def write_profile(request: Request) -> JSONResponse:

@@ -1,6 +1,7 @@
 """What the tests with real processes share: traffic that keeps account, and waiting."""
 
 import asyncio
+import inspect
 import json
 from dataclasses import dataclass, field
 from itertools import islice
@@ -163,3 +164,12 @@ async def check_replicas_agree(cluster: LocalCluster) -> None:
             return True
 
         await eventually(f"the replicas of partition {partition} are level", agreed)
+
+
+def blocking_source(module) -> str:
+    """A module's program for the blocking client."""
+    source = inspect.getsource(module).replace("await ", "").replace("async ", "")
+    return source.replace(
+        "from flo import FloClient, QueueContext,",
+        "from flo import QueueContext\nfrom flo.sync import FloClient,",
+    )

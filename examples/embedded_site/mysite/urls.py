@@ -1,5 +1,3 @@
-import json
-
 from django.http import JsonResponse
 from django.urls import path
 from django.views.decorators.http import require_GET, require_POST
@@ -25,7 +23,7 @@ def start_mail(request):
 @require_GET
 def first_page(request, stream):
     page = get_client().stream.read(stream)
-    return JsonResponse({stream: [json.loads(record.payload)["text"] for record in page.records]})
+    return JsonResponse({stream: [record.json()["text"] for record in page.records]})
 
 
 @require_GET
