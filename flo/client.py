@@ -33,6 +33,7 @@ from flo._util.durations import amount_of, rounded
 from flo._util.system import IS_POSIX, NO_SERVER
 from flo._validation.checks import number_of, whole
 from flo._validation.names import encode_namespace
+from flo._worker.blocking_contexts import PlainQueueHandler, PlainStreamHandler
 from flo.actions import ActionOperations, WorkerOperations
 from flo.argument_types import Duration
 from flo.election import Election
@@ -891,7 +892,7 @@ class FloClient:
         self,
         *,
         queue: str,
-        handler: QueueMessageHandler,
+        handler: QueueMessageHandler | PlainQueueHandler,
         concurrency: int = 10,
         batch_size: int = 10,
         block_ms: Duration = WORKER_BLOCK_MS_DEFAULT,
@@ -907,13 +908,15 @@ class FloClient:
 
         Args:
             queue: The queue's name.
-            handler: An async function, called with a `QueueContext` for each message.
+            handler: Called with a `QueueContext` for each message. A plain `def` runs in a thread,
+                and gets a `flo.sync.QueueContext`, whose methods block.
             concurrency: Maximum concurrent handlers, 1 to 1,000 (default 10).
             batch_size: Maximum messages per fetch, 1 to 100 (default 10). The worker fetches no
                 more than it can start within about half a second.
             block_ms: Duration of each long poll in milliseconds (default 30,000).
             message_timeout: Seconds until a handler is cancelled, which counts as a failure
-                (default 300).
+                (default 300). A thread cannot be cancelled: until it returns, it counts towards
+                `concurrency`.
             return_on_disconnect: Redeliver this worker's messages as soon as its connection ends,
                 for fast recovery from a crash. By default they are redelivered when their leases
                 expire, within 30 s, so a brief network failure causes no duplicate work.
@@ -945,7 +948,7 @@ class FloClient:
         stream: str = "",
         streams: Sequence[str] = (),
         group: str,
-        handler: StreamRecordHandler,
+        handler: StreamRecordHandler | PlainStreamHandler,
         consumer: str | None = None,
         worker_id: str | None = None,
         concurrency: int = 10,
@@ -968,7 +971,8 @@ class FloClient:
             streams: Streams to read besides or instead of `stream`. `ctx.stream` names each
                 record's stream.
             group: The consumer group's name.
-            handler: An async function, called with a `StreamContext` for each record.
+            handler: Called with a `StreamContext` for each record. A plain `def` runs in a thread,
+                and gets a `flo.sync.StreamContext`, whose methods block.
             consumer: The worker's name in the group. Default: `worker_id`. A worker that restarts
                 under the same name resumes its unacknowledged records.
             worker_id: The worker's name. Default: the host name with a random suffix.
@@ -976,7 +980,8 @@ class FloClient:
             batch_size: Maximum records per fetch, 1 to 1,000 (default 10).
             block_ms: Duration of each long poll in milliseconds (default 30,000).
             message_timeout: Seconds until a handler is cancelled, which counts as a failure
-                (default 300).
+                (default 300). A thread cannot be cancelled: until it returns, it counts towards
+                `concurrency`, and holds back the records ordered after its own.
             redeliver_pending_on_reconnect: Reclaim this consumer's unacknowledged records after a
                 reconnect or restart (the default). Otherwise they are redelivered when their leases
                 expire.

@@ -8,13 +8,14 @@ once.
 
 import secrets
 import socket
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from flo._rpc.observer import EventReporter
 from flo._worker.action_worker import ActionWorker as ActionWorker
 from flo._worker.base import BaseWorker as BaseWorker
 from flo._worker.base import WorkerLoopInterface
+from flo._worker.blocking_contexts import PlainQueueHandler, PlainStreamHandler
 from flo._worker.inflight import DeliverySource
 from flo._worker.loop import WorkerLimits, WorkerLoop
 from flo._worker.sources import QueueSource, StreamSource
@@ -41,14 +42,14 @@ from flo.worker_types import StreamWorkerOptions as StreamWorkerOptions
 if TYPE_CHECKING:
     from flo.client import FloClient
 
-_Handler: TypeAlias = Callable[[DeliveryContext], Awaitable[None]]
+_Handler: TypeAlias = Callable[[DeliveryContext], object]
 
 
 class Worker(BaseWorker):
     """The base class of `QueueWorker` and `StreamWorker`."""
 
     def __init__(self, client: "FloClient", handler: _Handler, measures: WorkerLimits) -> None:
-        check_handler(handler)
+        check_handler(handler, "a function")
         super().__init__()
         self._client = client
         self._handler = handler
@@ -90,7 +91,7 @@ class StreamWorker(Worker):
     def __init__(
         self,
         parent_client: "FloClient",
-        handler: StreamRecordHandler,
+        handler: StreamRecordHandler | PlainStreamHandler,
         *,
         stream: str = "",
         streams: Sequence[str] = (),
@@ -163,7 +164,7 @@ class QueueWorker(Worker):
     def __init__(
         self,
         parent_client: "FloClient",
-        handler: QueueMessageHandler,
+        handler: QueueMessageHandler | PlainQueueHandler,
         *,
         queue: str,
         concurrency: int = 10,

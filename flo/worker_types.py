@@ -63,10 +63,10 @@ def streams_of(streams: Sequence[str]) -> tuple[str, ...]:
     return tuple(streams)
 
 
-def check_handler(handler: object) -> None:
+def check_handler(handler: object, expected: str = "an async function") -> None:
     """Raises ValidationError."""
     if not callable(handler):
-        raise ValidationError(f"handler: expected an async function, not {handler!r}")
+        raise ValidationError(f"handler: expected {expected}, not {handler!r}")
 
 
 def message_timeout_s(message_timeout: Duration) -> float:
@@ -109,7 +109,7 @@ class DeliveryContext:
     The message is acknowledged when the handler returns. If the handler raises, it is redelivered
     after a backoff that doubles with each failure; `NonRetryableError` makes it a dead letter. The
     worker renews the lease, and cancels the handler if another consumer receives the message after
-    an outage.
+    an outage. A plain `def` handler gets the subclass in `flo.sync`, whose methods block.
 
     In a context that you construct yourself, as in a test, `ack`, `nack` and `touch` do nothing.
     Its `outbox` checks writes and discards them; assign a mock to see them.

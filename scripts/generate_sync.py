@@ -57,6 +57,8 @@ CLASSES = (
 )
 
 WRITTEN = (
+    Row("flo.worker", "QueueWorker", "flo.sync._worker"),
+    Row("flo.worker", "StreamWorker", "flo.sync._worker"),
     Row("flo.functions.worker", "FunctionWorker", "flo.sync._worker"),
     Row("flo.functions._sourcing.subscription", "Subscription", "flo.sync._subscription"),
 )
@@ -104,7 +106,7 @@ ANY_THREAD = {
 ONE_PROCESS = {"Transaction", "TransactionBlock"}
 """Classes whose objects a forked child must not use once the parent has."""
 
-NO_TWIN = {"new_action_worker", "new_endpoint", "new_queue_worker", "new_stream_worker"}
+NO_TWIN = {"new_action_worker", "new_endpoint"}
 """Methods that give something which only works in an event loop."""
 
 REWRITES = (

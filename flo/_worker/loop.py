@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from time import perf_counter
 from typing import NamedTuple
@@ -12,6 +12,7 @@ from flo._rpc.held_leases import LeaseHolderRegistry
 from flo._rpc.observer import EventReporter
 from flo._rpc.retry_loop import PAUSES
 from flo._worker.handler import NotAsyncError, cancelled, run_handler, too_long
+from flo._worker.handler_calls import HandlerCaller, current_caller
 from flo._worker.inflight import Consumer, DeliverySource, InFlightDelivery, lease_lost
 from flo._worker.postponing import SLOT_PAUSE_S, log_postponed
 from flo._worker.prefetch import DurationEstimator
@@ -41,7 +42,7 @@ class WorkerLoop:
 
     def __init__(
         self,
-        handler: Callable[[DeliveryContext], Awaitable[None]],
+        handler: Callable[[DeliveryContext], object],
         sources: Mapping[str, DeliverySource],
         measures: WorkerLimits,
         *,
@@ -50,6 +51,8 @@ class WorkerLoop:
     ) -> None:
         """`sources` are by the name that the log has for their work."""
         self._handler = handler
+        self._caller = HandlerCaller(handler, measures.concurrency, self.stop)
+        self._loop = asyncio.get_running_loop()
         self._measures = measures
         self._kept = kept
         self._reporter = reporter
@@ -81,15 +84,21 @@ class WorkerLoop:
                     self._tasks.create_task(self._poll(consumer), name=consumer.name)
                     for consumer in self._consumers
                 ]
+            if self._caller.exit is not None:
+                raise self._caller.exit
             return self._failure
         finally:
+            self._caller.pool.close()
             self._tasks = None
             for consumer in self._consumers:
                 self._kept.discard(consumer)
             await asyncio.gather(*(consumer.leave(LEAVE_S) for consumer in self._consumers))
 
     def stop(self) -> None:
-        """Takes nothing more, and gives back what was not begun."""
+        """Takes nothing more, and gives back what was not begun. Any thread may call it."""
+        if asyncio._get_running_loop() is not self._loop:
+            self._loop.call_soon_threadsafe(self.stop)
+            return
         for poller in self._pollers:
             poller.cancel()
         self._ready.clear()
@@ -98,7 +107,11 @@ class WorkerLoop:
 
     def is_handler(self, task: "asyncio.Task[object] | None") -> bool:
         """Whether this is the task of a running handler."""
-        return any(delivery.task is task for delivery in self._running)
+        is_of_thread = current_caller.get() is self._caller
+        return is_of_thread or any(delivery.task is task for delivery in self._running)
+
+    def _is_cancelled(self) -> bool:
+        return self._owner is None or self._owner.cancelling() > self._cancelled_before
 
     async def _poll(self, consumer: Consumer) -> None:
         failures = 0
@@ -178,8 +191,10 @@ class WorkerLoop:
         try:
             error = await self._run_handler(delivery)
         finally:
-            del self._running[delivery]
-            self._news.set()
+            thread_end = self._caller.leftovers.pop(delivery, None)
+            if thread_end is None:
+                del self._running[delivery]
+                self._news.set()
         took_s = perf_counter() - began_s
         self._durations.note(took_s)
         consumer = delivery.consumer
@@ -193,24 +208,43 @@ class WorkerLoop:
         elif error is not None:
             _logger.error("%s: %s failed", consumer.name, delivery, exc_info=error)
         self._reporter.report(consumer.source.event(delivery.key, took_s * 1000, error))
+        if thread_end is not None:
+            _logger.warning(
+                "%s: the thread of %s keeps its slot until it returns", consumer.name, delivery
+            )
+            thread_end.add_done_callback(lambda _: self._free_slot(delivery))
+            if delivery.group is not None and self._tasks is not None:
+                self._tasks.create_task(self._finish_after(thread_end, delivery, error))
+                return
         consumer.finish(delivery, error)
         self._start_ready()
+
+    async def _finish_after(
+        self, thread_end: asyncio.Future[None], delivery: InFlightDelivery, error: Exception | None
+    ) -> None:
+        """Keeps the lease meanwhile, so that nothing of its ordering group runs anywhere."""
+        await asyncio.shield(thread_end)
+        delivery.consumer.finish(delivery, error)
+
+    def _free_slot(self, delivery: InFlightDelivery) -> None:
+        del self._running[delivery]
+        self._news.set()
+        if self._tasks is not None and not self._is_cancelled():
+            self._start_ready()
 
     async def _run_handler(self, delivery: InFlightDelivery) -> Exception | None:
         if self._misuse is not None:
             return self._misuse
         limit_s = self._measures.limit_s
         try:
-            _, error, is_late = await run_handler(
-                partial(self._handler, delivery.take_context()), limit_s
-            )
+            _, error, is_late = await run_handler(partial(self._caller.call, delivery), limit_s)
             if error is None and delivery.outbox:
                 _, error, is_late = await run_handler(delivery.commit)
             if error is not None and delivery.is_postponed_by(error):
                 await asyncio.sleep(SLOT_PAUSE_S)
         except asyncio.CancelledError as cancellation:
             # The worker ends, the lease was lost, or the program has cancelled the handler's task.
-            if self._owner is None or self._owner.cancelling() > self._cancelled_before:
+            if self._is_cancelled():
                 raise
             return (
                 lease_lost(delivery) if delivery.is_lost else cancelled("the handler", cancellation)
@@ -225,8 +259,8 @@ class WorkerLoop:
         """Ends the worker: with each message it would do the work, and then fail."""
         name = getattr(self._handler, "__qualname__", repr(self._handler))
         self._misuse = ValidationError(
-            f"the handler {name} is not an async function: begin it with `async def`, and call "
-            "blocking code in it with `await asyncio.to_thread(...)`"
+            f"the handler {name} uses the event loop, but has returned nothing to await: begin it "
+            "with `async def`, and call blocking code in it with `await asyncio.to_thread(...)`"
         )
         _logger.error("%s: stopped working after an error: %s", consumer.name, self._misuse)
         self._failure = self._failure or self._misuse

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
+from flo._util.thread_pool import current_call
 from flo.exceptions import ValidationError
 from flo.functions._runtime.interruption.time_limits import current_limit
 from flo.functions._runtime.user_code.scope import NOT_ENTERED, RunningAttempt, running
-from flo.functions._runtime.worker.threads import current_call
 from flo.functions._store.progress_values import encode_progress
 from flo.functions._store.tags import decode_tags
 from flo.functions.event_types import Event

@@ -11,6 +11,7 @@ It has the methods, options, results and errors of `flo.FloClient`, without `awa
 from `flo`. Any number of threads may share one client: their calls are pipelined.
 """
 
+from flo._worker.blocking_contexts import QueueContext, StreamContext
 from flo.functions.app import App
 from flo.functions.blocking import Context
 from flo.sync._action_tasks import WorkerOperations
@@ -33,7 +34,7 @@ from flo.sync._secrets import SecretOperations
 from flo.sync._streams import StreamOperations
 from flo.sync._subscription import Subscription
 from flo.sync._subscription_groups import SubscriptionGroupOperations
-from flo.sync._worker import FunctionWorker
+from flo.sync._worker import FunctionWorker, QueueWorker, StreamWorker
 from flo.sync._workflows import WorkflowOperations
 
 __all__ = [
@@ -49,13 +50,17 @@ __all__ = [
     "Lock",
     "NamespaceOperations",
     "ProjectionOperations",
+    "QueueContext",
     "QueueOperations",
+    "QueueWorker",
     "Run",
     "RunOperations",
     "ScheduleOperations",
     "SecretOperations",
     "SerializableTransaction",
+    "StreamContext",
     "StreamOperations",
+    "StreamWorker",
     "Subscription",
     "SubscriptionGroupOperations",
     "Transaction",

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import threading
 from collections.abc import AsyncIterator
 from typing import cast
 
@@ -16,6 +17,7 @@ from flo import (
     StreamContext,
     ValidationError,
 )
+from flo._worker import inflight
 from flo._worker import loop as loop_module
 from flo.wire.messages import queue as wire
 from flo.wire.messages.outcomes import DeliveryOutcome
@@ -200,26 +202,27 @@ async def test_an_observer_is_told() -> None:
     assert (event.queue, event.seq, event.error) == ("mail", 1, None)
 
 
-async def test_a_handler_without_async_ends_the_worker(there: Scripted, queue: FakeQueue) -> None:
+async def test_a_plain_handler_that_needs_the_loop_ends_the_worker(
+    there: Scripted, queue: FakeQueue
+) -> None:
     """Or else each message would be done once for each delivery, and then be a dead letter."""
     done: list[int] = []
 
     def handle(ctx: QueueContext) -> None:
+        asyncio.get_running_loop()
         done.append(ctx.id)
 
     queue.put(1, 2, 3)
-    worker = there.client.new_queue_worker(
-        queue="mail", handler=cast("QueueMessageHandler", handle)
-    )
-    with pytest.raises(ValidationError, match=r"handle is not an async function: .*to_thread"):
+    worker = there.client.new_queue_worker(queue="mail", handler=handle, concurrency=1)
+    with pytest.raises(ValidationError, match=r"handle uses the event loop.*to_thread"):
         await worker.start()
     assert done == [1]
-    assert sorted(await queue.until(DeliveryOutcome.UNSEEN, 3)) == [1, 2, 3]
+    assert await queue.until(DeliveryOutcome.UNSEEN, 1) == [1]
 
 
 def test_what_cannot_be_called_or_looks_like_a_list_is_refused() -> None:
     client = FloClient("localhost:9000")
-    with pytest.raises(ValidationError, match="expected an async function, not None"):
+    with pytest.raises(ValidationError, match="expected a function, not None"):
         client.new_queue_worker(queue="mail", handler=cast("QueueMessageHandler", None))
 
     async def handle(_: StreamContext) -> None: ...
@@ -230,3 +233,17 @@ def test_what_cannot_be_called_or_looks_like_a_list_is_refused() -> None:
         client.new_stream_worker(
             stream="events", group="billing", handler=handle, message_timeout=cast("float", None)
         )
+
+
+async def test_the_lease_is_renewed_while_a_plain_handler_blocks(
+    there: Scripted, queue: FakeQueue, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(inflight, "LEASE_MS", 60)
+    gate = threading.Event()
+    queue.put(1)
+    async with there.client.new_queue_worker(queue="mail", handler=lambda _: gate.wait(20)) as it:
+        running = asyncio.create_task(it.start())
+        await queue.until(DeliveryOutcome.HELD, 3)
+        gate.set()
+    await running
+    assert queue.of(DeliveryOutcome.DONE) == [1]

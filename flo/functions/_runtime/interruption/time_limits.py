@@ -7,8 +7,8 @@ from math import inf
 from time import monotonic
 from typing import Self, TypeAlias, TypeVar
 
+from flo._util.thread_pool import ThreadPoolJob
 from flo.functions._runtime.interruption.leftovers import Pending
-from flo.functions._runtime.worker.threads import ThreadPoolJob
 
 OnExpiry: TypeAlias = Callable[[Collection[Pending], Callable[[Context], bool]], None]
 

@@ -9,6 +9,7 @@ from types import FunctionType
 from typing import TypeGuard
 
 from flo._util.concurrency_limit import ConcurrencyLimiter
+from flo._util.thread_pool import ThreadPool, ThreadPoolJob
 from flo.functions._runtime.interruption.time_limits import current_limit
 from flo.functions._runtime.interruption.timed_out import TimedOutCalls
 from flo.functions._runtime.user_code.middleware import with_middleware
@@ -16,7 +17,6 @@ from flo.functions._runtime.user_code.scope import NOT_ENTERED
 from flo.functions._runtime.worker.blocked import BlockedRuns
 from flo.functions._runtime.worker.run_cache import RunCache
 from flo.functions._runtime.worker.stalls import StallDetector
-from flo.functions._runtime.worker.threads import ThreadPool, ThreadPoolJob
 from flo.functions._runtime.worker.unread_checks import UnreadMessageChecks
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.secrets import reveal

@@ -1,0 +1,86 @@
+"""Calls a handler in the event loop or in a thread; see "Plain handlers" in DESIGN.md."""
+
+import asyncio
+import re
+from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
+from functools import partial
+from inspect import isawaitable, iscoroutinefunction
+from typing import cast
+
+from flo._util.thread_pool import ThreadPool, ThreadPoolJob
+from flo._worker import blocking_contexts as blocking
+from flo._worker.handler import NotAsyncError
+from flo._worker.inflight import InFlightDelivery
+from flo.worker_types import DeliveryContext, QueueContext
+
+_NEEDS_LOOP = re.compile("no (running|current) event loop|Non-thread-safe operation")
+_AWAITABLE = re.compile(r"[\w.]*\b(Awaitable|Coroutine|Future|Task)\[")
+
+current_caller: ContextVar["HandlerCaller | None"] = ContextVar("flo caller", default=None)
+
+
+class HandlerCaller:
+    """For one run of a worker, which `stop` ends."""
+
+    def __init__(
+        self, handler: Callable[[DeliveryContext], object], threads: int, stop: Callable[[], None]
+    ) -> None:
+        self._handler = handler
+        self._is_async = _is_async(handler)
+        self._stop = stop
+        self.pool = ThreadPool(threads)
+        self.leftovers: dict[InFlightDelivery, asyncio.Future[None]] = {}
+        """The ends of threads that have outlasted their time limit or lease."""
+        self.exit: BaseException | None = None
+        """For the worker's caller: in a task it would end the loop of a blocking client."""
+
+    def call(self, delivery: InFlightDelivery) -> object:
+        context = delivery.take_context()
+        return self._handler(context) if self._is_async else self._in_thread(delivery, context)
+
+    async def _in_thread(self, delivery: InFlightDelivery, context: DeliveryContext) -> None:
+        kind = type(context)
+        # The same object, since a coroutine that the handler returns keeps it.
+        is_queue = isinstance(context, QueueContext)
+        context.__class__ = blocking.QueueContext if is_queue else blocking.StreamContext
+        job = ThreadPoolJob(partial(self._handler, context))
+        job.deadline = 0  # The worker waits for it, and the exit of the process does not.
+        variables, ended = job.context, job.follow()
+        variables.run(current_caller.set, self)
+        cast(blocking.BlockingContext, context)._call = job.future
+        self.pool.submit(job)
+        try:
+            result = await job.future
+        except (SystemExit, KeyboardInterrupt) as error:
+            self.exit = error
+            self._stop()
+            raise RuntimeError("the handler has ended the program") from error
+        except RuntimeError as error:
+            if not _NEEDS_LOOP.search(str(error)):
+                raise
+            self._is_async, context.__class__ = True, kind
+            if "outbox" in vars(context):  # A second call would double its writes.
+                raise
+            if not isawaitable(result := variables.run(self._handler, context)):
+                raise NotAsyncError from error
+        finally:
+            if not ended.done():
+                self.leftovers[delivery] = ended
+        if isawaitable(result):
+            self._is_async, context.__class__ = True, kind
+            await asyncio.create_task(_awaited(result), context=variables)
+
+
+async def _awaited(work: Awaitable[object]) -> None:
+    await work
+
+
+def _is_async(code: object) -> bool:
+    """Whether it is known to return an awaitable, without calling it."""
+    if iscoroutinefunction(code) or iscoroutinefunction(type(code).__call__):
+        return True
+    if _AWAITABLE.match(str(getattr(code, "__annotations__", {}).get("return"))):
+        return True
+    inner = code.func if isinstance(code, partial) else getattr(code, "__wrapped__", None)
+    return inner is not None and _is_async(inner)
