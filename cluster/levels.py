@@ -73,6 +73,7 @@ _CHANGES_OF_21 = [
     "a partition continues after all its voters return from older copies, and an entry then raises "
     "its versions and tokens",
     "a run can free its concurrency slot during a backoff",
+    "`incr` adds to decimal text, and can give a new counter a time to live",
     "a node can move any number of entries to the end of its log",
     "a lease that ends through a freeze or a first crash of the engine costs no attempt",
     "a commit can have conditions beside the versions of keys",
@@ -324,6 +325,9 @@ BARRED_CHANNELS: Final = 20
 
 ROLLBACKS: Final = 21
 """From this level on a partition continues after all its voters return from older copies."""
+
+COUNTERS: Final = 21
+"""From this level on `incr` adds to decimal text, and can give a new counter a time to live."""
 
 COPIED_ENTRIES: Final = 21
 """From this level on a node's log can have records that copy an entry."""

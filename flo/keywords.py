@@ -39,6 +39,7 @@ class ScanKeywords(NamespaceKeyword, total=False):
 
 class IncrKeywords(NamespaceKeyword, total=False):
     delta: int
+    ttl: Duration | None
 
 
 class ExpireKeywords(NamespaceKeyword, total=False):

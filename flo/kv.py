@@ -16,8 +16,8 @@ from flo._validation.checks import whole
 from flo._validation.keywords import merged
 from flo._validation.kv_arguments import (
     cas_of,
-    delta_of,
     incr_options,
+    incr_with,
     put_with,
     ttl_of,
     wait_ms_of,
@@ -76,7 +76,7 @@ from flo.types import (
     VersionEntry,
     WaitFor,
 )
-from flo.wire.counters import COUNTER_BYTES, is_text, number_of
+from flo.wire.counters import COUNTER_BYTES, is_decimal, is_text, number_of
 from flo.wire.kv.scan import cursor_at
 from flo.wire.limits import (
     HISTORY_ENTRIES_MAX,
@@ -92,7 +92,6 @@ from flo.wire.messages.core import (
     KvExists,
     KvExpire,
     KvGet,
-    KvIncr,
     KvPut,
     KvScan,
     Stored,
@@ -446,12 +445,14 @@ class KVOperations:
 
         A missing key starts at 0. An existing key keeps its expiry. The value is 8 bytes, little
         endian. Until the next `put`, results of `get`, `mget` and `history` have it in `counter`.
+        An integer that `put` or a Redis client has stored counts too, and stays decimal text.
 
         Args:
             key: The key. Text is encoded as UTF-8.
             options: The amount to add, or the keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
-            **keywords: `delta` (default 1, may be negative) and `namespace`.
+            **keywords: `delta` (default 1, may be negative), `ttl` (only for a new counter) and
+                `namespace`.
 
         Returns:
             An `IncrResult` with the new `value` and `version`.
@@ -469,10 +470,10 @@ class KVOperations:
         given = incr_options(options, keywords)
         namespace = self._namespace(given.namespace)
         encoded = encode_key(namespace, key)
-        delta = delta_of(given.delta)
+        body = incr_with(namespace, encoded, given)
         caller = self._caller()
         counter = await caller.call(
-            KvIncr(namespace, encoded, delta),
+            body,
             partition=caller.partition_of(namespace, encoded),
             is_write=True,
             timeout_ms=timeout_ms,
@@ -488,7 +489,7 @@ class KVOperations:
         timeout_ms: Duration | None = None,
         **keywords: Unpack[GetKeywords],
     ) -> int | None:
-        """Reads a counter that `incr` wrote, without changing it.
+        """Reads a counter, or an integer that `put` has stored, without changing it.
 
         Args:
             key: The key. Text is encoded as UTF-8.
@@ -509,6 +510,8 @@ class KVOperations:
         found = await self.get(key, options, timeout_ms=timeout_ms, **keywords)
         if found is None or found.counter is not None:
             return None if found is None else found.counter
+        if is_decimal(found.value):
+            return int(found.value)
         # Written before Flo 0.4.0, which is the first to mark counters.
         if len(found.value) == COUNTER_BYTES and not is_text(found.value):
             return number_of(found.value)

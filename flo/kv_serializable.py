@@ -9,7 +9,7 @@ from flo._kv_txn_routing import TxnRouting
 from flo._rpc.caller import RpcCaller
 from flo._util.counters import marked
 from flo._validation.keywords import merged
-from flo._validation.kv_arguments import delta_of, put_with, ttl_of
+from flo._validation.kv_arguments import incr_options, incr_with, put_with, ttl_of
 from flo._validation.names import decode_key, encode_key, encode_prefix
 from flo._validation.payloads import payload_of
 from flo.argument_types import Duration, Payload
@@ -26,14 +26,14 @@ from flo.keywords import TtlKeyword
 from flo.queue_types import Message
 from flo.stream_types import StreamRecord
 from flo.types import GetResult, MGetEntry, PutOptions
-from flo.wire.counters import COUNTER_BYTES, is_text, number_of
-from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvPut
+from flo.wire.counters import COUNTER_BYTES, is_decimal, is_text, number_of
+from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvIncrTtl, KvPut
 from flo.wire.messages.kv_ranges import RANGE_MARK, RANGES_MAX
 from flo.wire.messages.run import ExpectedVersion, KvCommitIf, KvCommitWithOutbox
 from flo.wire.status import Ran, Reason
 from flo.wire.tuples import build
 
-_Change: TypeAlias = KvPut | KvDelete | KvIncr | KvExpire
+_Change: TypeAlias = KvPut | KvDelete | KvIncr | KvIncrTtl | KvExpire
 
 _READS_MAX = _CHANGES_MAX = 256
 _ACKS_MAX = _CHANGES_MAX - RANGES_MAX
@@ -216,7 +216,7 @@ class SerializableTransaction:
         """
         self._add(KvDelete(self._namespace, self._key(key)))
 
-    async def incr(self, key: str | bytes, delta: int = 1) -> None:
+    async def incr(self, key: str | bytes, delta: int = 1, *, ttl: Duration | None = None) -> None:
         """Adds to a counter when the transaction commits. It reads nothing, so it cannot conflict.
 
         If the key holds no counter, or the sum overflows, `transact` raises BadRequestError.
@@ -224,11 +224,13 @@ class SerializableTransaction:
         Args:
             key: A key in the transaction's partition.
             delta: The amount to add (default 1, may be negative).
+            ttl: The time to live of a new counter: seconds, or text such as "1m".
 
         Example:
             await client.kv.transact("{a}", lambda txn: txn.incr("{a}visits"))
         """
-        self._add(KvIncr(self._namespace, self._key(key), delta_of(delta)))
+        options = incr_options(delta, {"ttl": ttl})
+        self._add(incr_with(self._namespace, self._key(key), options))
 
     async def expire(self, key: str | bytes, ttl_ms: Duration) -> None:
         """Sets or removes a key's time to live when the transaction commits.
@@ -383,30 +385,35 @@ def _after(read: Read, changes: Sequence[_Change]) -> GetResult | None:
     version, is_counter = read.version, read.is_counter
     value = read.value if version else None
     for change in changes:
-        if isinstance(change, KvIncr):
-            version, value, is_counter = 0, _sum(value, is_counter, change), True
+        if isinstance(change, KvIncr | KvIncrTtl):
+            version, (value, is_counter) = 0, _sum(value, is_counter, change)
         elif not isinstance(change, KvExpire):
             version, is_counter = 0, False
             value = change.value if isinstance(change, KvPut) else None
     return None if value is None else marked(GetResult(value, version), is_counter=is_counter)
 
 
-def _sum(value: bytes | None, is_counter: bool, incr: KvIncr) -> bytes:
+def _sum(value: bytes | None, is_counter: bool, incr: KvIncr | KvIncrTtl) -> tuple[bytes, bool]:
+    """The new value, and whether it has the mark of a counter."""
     name = repr(decode_key(incr.key[:64]))
-    if value is not None and (len(value) != COUNTER_BYTES or (not is_counter and is_text(value))):
+    value = bytes(COUNTER_BYTES) if value is None else value
+    stays_text = not is_counter and is_decimal(value)
+    if not (is_counter or stays_text) and (len(value) != COUNTER_BYTES or is_text(value)):
         raise BadRequestError(
             f"the value of {name} is not a counter: use another key, or delete this one first",
             reason=Reason.WRONG_TYPE,
             ran=Ran.NO,
         )
+    total = (int(value) if stays_text else number_of(value)) + incr.delta
     try:
-        return (number_of(value or b"") + incr.delta).to_bytes(COUNTER_BYTES, "little", signed=True)
+        packed = total.to_bytes(COUNTER_BYTES, "little", signed=True)
     except OverflowError:
         raise BadRequestError(
             f"the counter {name} would overflow the signed 64-bit range",
             reason=Reason.OUT_OF_RANGE,
             ran=Ran.NO,
         ) from None
+    return (b"%d" % total, False) if stays_text else (packed, True)
 
 
 def _too_large(what: str) -> TransactionTooLargeError:

@@ -19,7 +19,7 @@ from flo._rpc.call import CommitRetryState
 from flo._rpc.caller import RpcCaller
 from flo._util.counters import marked
 from flo._validation.keywords import merged
-from flo._validation.kv_arguments import cas_of, delta_of, put_with, ttl_of
+from flo._validation.kv_arguments import cas_of, incr_options, incr_with, put_with, ttl_of
 from flo._validation.names import encode_key
 from flo._validation.payloads import payload_of
 from flo.argument_types import Duration, Payload
@@ -192,20 +192,20 @@ class Transaction:
             wire.KvDelete(self._namespace, encoded, cas_of(given.cas_version), txn=self._id)
         )
 
-    async def incr(self, key: str | bytes, delta: int = 1) -> None:
+    async def incr(self, key: str | bytes, delta: int = 1, *, ttl: Duration | None = None) -> None:
         """Adds to a counter when the transaction commits.
 
         Args:
             key: A key in the transaction's partition.
             delta: The amount to add (default 1, may be negative).
+            ttl: The time to live of a new counter: seconds, or text such as "1m".
 
         Example:
             async with client.kv.transaction("{a}") as txn:
                 await txn.incr("{a}visits")
         """
-        await self._write(
-            wire.KvIncr(self._namespace, self._key(key), delta_of(delta), txn=self._id)
-        )
+        options = incr_options(delta, {"ttl": ttl})
+        await self._write(incr_with(self._namespace, self._key(key), options, self._id))
 
     async def expire(
         self,

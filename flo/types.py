@@ -282,11 +282,13 @@ class KVIncrOptions:
         namespace: Overrides the client's namespace.
         delta: The amount to add (default 1, may be negative).
         routing_key: Accepted for compatibility, and ignored.
+        ttl_ms: Time to live of a new counter in milliseconds. An existing one keeps its expiry.
     """
 
     namespace: str | None = None
     delta: int = 1
     routing_key: str | None = None
+    ttl_ms: Duration | None = None
 
 
 @dataclass

@@ -28,7 +28,7 @@ Flo serves these commands, which `COMMAND DOCS` lists too.
 """
 _CURSORS = "Cursors are below 2^53, and hold at any node."
 _NOTES = {
-    "incr": "It counts in decimal text and `kv.incr` in eight bytes, so each refuses the other's.",
+    "incr": "`kv.incr` can add to it too. A counter that `kv.incr` has created is refused.",
     "copy": "It cannot copy to another database.",
     "object|encoding": "Each type has one.",
     "memory|usage": "It estimates the bytes on disk.",

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from cluster.primitives.kv.layouts import DELETE, INCR, JSON_DELETE, JSON_SET, PUT
+from cluster.primitives.kv.layouts import DELETE, INCR, INCR_TTL, JSON_DELETE, JSON_SET, PUT
 from cluster.primitives.transaction.layouts import (
     COMMIT_CHANGES_AT,
     COMMIT_EXPECTED_AT,
@@ -46,7 +46,7 @@ COMMANDS_MAX: Final = 32_768
 """A transaction's lock on its keys ends after the partition has received this many commands. While
 the lock delays a command, its client session cannot discard the results of later commands, since
 they are acknowledged in order. A session holds twice this many results."""
-_WRITES: Final = frozenset((PUT, DELETE, INCR, JSON_SET, JSON_DELETE))
+_WRITES: Final = frozenset((PUT, DELETE, INCR, INCR_TTL, JSON_SET, JSON_DELETE))
 """The commands that must wait while a transaction has locked their key. Changing only the key's
 time to live need not wait."""
 

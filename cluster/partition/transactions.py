@@ -84,6 +84,10 @@ _NO_CAPACITY: Result = (
     Reason.TOO_MANY_TRANSACTIONS,
     b"the open transactions of this node already use 64 MiB: try again when some have ended",
 )
+_NOT_UPGRADED: Result = (
+    Reason.UNKNOWN_OP,
+    b"this operation needs a higher level: upgrade all nodes, and see `flo cluster upgrade`",
+)
 _OWN_CAS: Result = (
     Reason.CAS_MISMATCH,
     (
@@ -327,6 +331,8 @@ class OpenTransactions:
         return 0, txn_id, pinned
 
     def _do(self, entry: _OpenTransaction, view: ReadView, operation: Sequence[Item]) -> Result:
+        if WRITES[cast(int, operation[CODE_AT])].level > view.level:
+            return _NOT_UPGRADED
         size = sum(len(each) for each in operation if isinstance(each, bytes))
         size -= len(entry.namespace)
         if len(entry.operations) >= OPERATIONS_MAX or entry.nbytes + size > BYTES_MAX:

@@ -54,7 +54,7 @@ store; see `cluster/engine/ironflow/kv/rows.py`."""
 _IMPORTS: Final = frozenset([each.code for each in TRANSFER_OPERATIONS if each.is_write])
 _DATA: Final = (
     *(kv.INCR, kv.JSON_SET, queue.ENQUEUE, queue.ENQUEUE_BATCH, stream.STREAM_APPEND),
-    *(stream.STREAM_APPEND_KEYED, run_ops.START, runs.ORIGIN_START),
+    *(stream.STREAM_APPEND_KEYED, kv.INCR_TTL, run_ops.START, runs.ORIGIN_START),
     *_IMPORTS,
 )
 _WORK: Final = (stream.STREAM_CREATE, run_ops.REPORT, run_ops.SEND, run_ops.SEND_ONCE, run_ops.HEAR)

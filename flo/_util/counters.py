@@ -16,7 +16,8 @@ class MayCount(Readable):
     def counter(self) -> int | None:
         """The value as an integer if `incr` wrote it, otherwise None.
 
-        Also None for a counter that was last incremented before Flo 0.4.0.
+        Also None for decimal text, which `into(int)` reads, and for a counter that was last
+        incremented before Flo 0.4.0.
         """
         return number_of(self.value) if self._is_counter else None
 

@@ -8,7 +8,7 @@ from flo.argument_types import Duration
 from flo.exceptions import ValidationError
 from flo.types import Condition, KVIncrOptions, PutOptions
 from flo.wire.limits import TTL_MS_MAX
-from flo.wire.messages.core import KvPut
+from flo.wire.messages.core import KvIncr, KvIncrTtl, KvPut
 
 _CONDITIONS = tuple(Condition)
 
@@ -54,6 +54,16 @@ def incr_options(given: object, keywords: Mapping[str, object]) -> KVIncrOptions
     if "delta" in keywords:
         raise given_twice("delta", "the second argument")
     return merged(None, KVIncrOptions, {**keywords, "delta": given})
+
+
+def incr_with(
+    namespace: bytes, key: bytes, options: KVIncrOptions, txn: int | None = None
+) -> KvIncr | KvIncrTtl:
+    """The request of an increment: the plain one, which every node knows, if it can say it."""
+    delta = delta_of(options.delta)
+    if options.ttl_ms is not None and (ttl_ms := ttl_of(options.ttl_ms)):
+        return KvIncrTtl(namespace, key, delta, ttl_ms, txn)
+    return KvIncr(namespace, key, delta, None, txn)
 
 
 def delta_of(delta: int) -> int:

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple, Unpack, cast
 from flo._validation import queue_items as _queue_items
 from flo._validation import stream_arguments as _stream_forms
 from flo._validation.keywords import merged
-from flo._validation.kv_arguments import delta_of, incr_options, put_with
+from flo._validation.kv_arguments import incr_options, incr_with, put_with
 from flo._validation.names import encode_key, encode_namespace
 from flo._validation.payloads import payload_of
 from flo.argument_types import Duration, Payload
@@ -28,7 +28,7 @@ from flo.queue_types import EnqueueOptions, QueueItem
 from flo.stream_types import StreamAppendOptions, StreamItem
 from flo.types import KVIncrOptions, PutOptions
 from flo.wire.errors import LocalProtocolError
-from flo.wire.messages.core import KvDelete, KvIncr
+from flo.wire.messages.core import KvDelete
 from flo.wire.messages.engine_terms import TOPICS
 from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.run import Headers, Post, RunStart
@@ -204,10 +204,10 @@ class KVOutbox(_OutboxWriterBase):
         Args:
             key: The key, in any partition.
             options: The amount to add, or the keywords as an object.
-            **keywords: `delta` (default 1) and `namespace`.
+            **keywords: `delta` (default 1), `ttl` (only for a new counter) and `namespace`.
         """
         options = incr_options(options, keywords)
-        post = KvIncr(*self._place(key, "key", options.namespace), delta_of(options.delta))
+        post = incr_with(*self._place(key, "key", options.namespace), options)
         self._add(unsent_of(f"kv.incr {text_of(post.key)}", post).of(options.delta))
 
 

@@ -3,11 +3,12 @@
 from typing import Any, cast
 
 from flo._rpc.errors import ONE_PARTITION
-from flo._validation.kv_arguments import put_with
+from flo._validation.kv_arguments import incr_with, put_with
 from flo._validation.names import encode_key, encode_text
 from flo.types import (
     GetResult,
     HistoryOptions,
+    KVIncrOptions,
     KVMGetOptions,
     MGetEntry,
     PutOptions,
@@ -36,12 +37,12 @@ from flo.web._inputs import (
     NameInput,
     value_in,
 )
-from flo.web._keys import BY, ETAG, FAILED, KEY, TTL, VERSION, versioned
+from flo.web._keys import BY, ETAG, FAILED, KEY, NEW_TTL, TTL, VERSION, versioned
 from flo.web._route import PAGE, PREFIX, STALE, RawBody, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, record, told, value
 from flo.wire.limits import HISTORY_ENTRIES_MAX, JSON_PATH_BYTES_MAX, MGET_KEYS_MAX
 from flo.wire.messages.access import READ
-from flo.wire.messages.core import KvDelete, KvIncr, KvPut, Value
+from flo.wire.messages.core import KvDelete, KvIncr, KvIncrTtl, KvPut, Value
 from flo.wire.messages.kv import KvJsonGet
 from flo.wire.messages.run import ExpectedVersion, KvCommitWithOutbox
 
@@ -73,7 +74,7 @@ _PUT = JsonObjectInput(
 _OPERATION = JsonObjectInput(
     Field("put", _PUT, "Stores a value."),
     Field("delete", JsonObjectInput(KEY, _IF_VERSION), "Deletes a key."),
-    Field("incr", JsonObjectInput(KEY, BY), "Adds to a counter."),
+    Field("incr", JsonObjectInput(KEY, BY, NEW_TTL), "Adds to a counter."),
     one_of=("put", "delete", "incr"),
 )
 _READ = JsonObjectInput(
@@ -237,7 +238,7 @@ async def commit(request: Request) -> Document:
     return {"operations": len(changes), "version": version}
 
 
-def _change(namespace: bytes, operation: dict[str, Any]) -> KvPut | KvDelete | KvIncr:
+def _change(namespace: bytes, operation: dict[str, Any]) -> KvPut | KvDelete | KvIncr | KvIncrTtl:
     fields = operation["put"] or operation["delete"] or operation["incr"]
     key = encode_key(namespace, fields["key"])
     if operation["put"]:
@@ -245,4 +246,4 @@ def _change(namespace: bytes, operation: dict[str, Any]) -> KvPut | KvDelete | K
         return put_with(namespace, key, value_in(fields, "value"), options)
     if operation["delete"]:
         return KvDelete(namespace, key, fields["if_version"])
-    return KvIncr(namespace, key, fields["by"])
+    return incr_with(namespace, key, KVIncrOptions(delta=fields["by"], ttl_ms=fields["ttl"]))

@@ -52,6 +52,7 @@ from flo.wire.messages.kv_watch import KvChange, KvChanges, KvWatch, KvWatchCurs
 KEY = Field("key", NameInput(), "The key, which may contain slashes.", REQUIRED)
 TTL = Field("ttl", DurationInput(TTL_MS_MAX), "The time to live; 0 means no expiry.", 0)
 BY = Field("by", IntInput(I64_MIN, I64_MAX), "The amount to add.", 1)
+NEW_TTL = Field("ttl", DurationInput(TTL_MS_MAX), "The time to live of a new counter.", 0)
 VERSION = IntInput(0, U64_MAX)
 FAILED = {412: RawBody("A precondition of the request failed.", (PROBLEM,))}
 ETAG = {"ETag": "The key's version, in quotes."}
@@ -254,11 +255,12 @@ async def delete_key(request: Request) -> Document:
 @routes.add(
     "POST /v1/incr/{key}",
     "Adds to a counter.",
-    query=(BY,),
+    query=(BY, NEW_TTL),
     answer=record(value=INTEGER, version=INTEGER),
 )
 async def increment(request: Request) -> Document:
-    found = await request.client.kv.incr(request.names[0], KVIncrOptions(delta=request.args["by"]))
+    options = KVIncrOptions(delta=request.args["by"], ttl_ms=request.args["ttl"])
+    found = await request.client.kv.incr(request.names[0], options)
     return {"value": found.value, "version": found.version}
 
 

@@ -1,4 +1,5 @@
-"""What makes a value a counter: 8 bytes that `incr` has written, and marked from level 6 on."""
+"""What makes a value a counter: 8 bytes that `incr` has written, and marked from level 6 on; or,
+from level 21 on, an integer in decimal text."""
 
 from __future__ import annotations
 
@@ -12,6 +13,12 @@ COUNTER_MARK = 1 << 63
 _CONTROL = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 """Bytes that no text has. Every counter from 0 to 10^17 has one, and small negative ones are no
 UTF-8."""
+_DECIMAL = re.compile(rb"0|-?[1-9][0-9]{0,18}")
+
+
+def is_decimal(value: bytes) -> bool:
+    """Whether a value is an integer as JSON and Redis write it."""
+    return _DECIMAL.fullmatch(value) is not None
 
 
 def is_text(value: bytes) -> bool:

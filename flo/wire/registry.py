@@ -31,6 +31,7 @@ from flo.wire.messages.core import (
     KvExpire,
     KvGet,
     KvIncr,
+    KvIncrTtl,
     KvMget,
     KvPut,
     KvScan,
@@ -110,6 +111,7 @@ _ROWS = (
         messages(KvHistory, History, kv_history.V1, kv_history.V2),
     ),
     row(0x10B, "kv.incr", KEY_WRITE, messages(KvIncr, Counter, kv_v1.INCR, kv_v2.INCR)),
+    row(0xF01A, "kv.incr_ttl", KEY_WRITE, messages(KvIncrTtl, Counter, kv_v1.INCR_TTL, None)),
     row(
         0x10C,
         "kv.json_get",

@@ -45,7 +45,7 @@ NEEDS = {
     "write": """kv.put kv.delete kv.incr kv.json_set kv.json_delete kv.txn_begin kv.txn_commit
         kv.txn_rollback kv.expire kv.persist kv.commit kv.txn_commit_posts kv.delete_prefix
         kv.commit_if kv.txn_claim_outbox
-        stream.append stream.append_keyed
+        stream.append stream.append_keyed kv.incr_ttl
         stream.trim stream.create stream.alter stream.group_create stream.group_join
         stream.group_leave stream.group_read stream.group_ack stream.group_claim stream.group_nack
         stream.group_touch stream.group_delete stream.group_configure stream.group_settle

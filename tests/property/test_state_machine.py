@@ -205,9 +205,14 @@ class Model:
 
     def _incr(self, target: _Target, delta: int) -> Result:
         held = target.record or Record(0, 0, bytes(8))
+        is_marked = self.history_bytes is not None
+        if is_marked and not held.counter and held.value.removeprefix(b"-").isdigit():
+            total = int(held.value) + delta
+            if not -(2**63) <= total < 2**63:
+                return (Reason.OUT_OF_RANGE,)
+            return 0, self._set(target.key, held.expires_at_ms, b"%d" % total), total
         if len(held.value) != 8:
             return (Reason.WRONG_TYPE,)
-        is_marked = self.history_bytes is not None
         if is_marked and held.value == TEXT_OF_8_BYTES:
             return TEXT_REFUSED
         total = int.from_bytes(held.value, "little", signed=True) + delta

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from hypothesis import strategies as st
 
 from flo.wire.limits import NAMESPACES_MAX, WAIT_MS_MAX
-from flo.wire.messages.core import Done
+from flo.wire.messages.core import Done, KvIncrTtl
 from flo.wire.messages.kv import NamespaceEntry, NamespaceList, NamespacePage, NamespaceSet
 from flo.wire.messages.kv_watch import (
     KvChange,
@@ -38,6 +38,7 @@ _NUMBERS = st.lists(_U64, max_size=3).map(tuple)
 _MEMBERS = st.builds(KvSetMember, _U64, _NAMES, st.booleans(), st.booleans(), st.none() | _PLACES)
 
 V1_ONLY: st.SearchStrategy[Body] = st.one_of(
+    st.builds(KvIncrTtl, _NAMES, _NAMES, st.integers(-9, 9), _U32, st.none() | _U64),
     st.builds(KvTtl, _NAMES, _NAMES),
     st.builds(NamespaceList, _U16, st.integers(1, NAMESPACES_MAX), _NAMES | st.just(b"")),
     st.builds(NamespaceSet, _U16, _NAMES, _U64),
@@ -74,4 +75,4 @@ V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
         ),
     ),
 )
-TRIED_V1 = {KvTtl, KvDeletePrefix, KvWatch, KvWatchSet, NamespaceList, NamespaceSet}
+TRIED_V1 = {KvIncrTtl, KvTtl, KvDeletePrefix, KvWatch, KvWatchSet, NamespaceList, NamespaceSet}

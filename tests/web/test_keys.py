@@ -182,6 +182,14 @@ def test_only_the_client_splits_an_mget_that_is_too_large(api, sdk):
     refused(api.post("/v1/mget", json={"keys": keys[:9]}), 413)
 
 
+def test_only_a_new_counter_gets_the_ttl(api, sdk):
+    sdk.kv.put("old", 5)
+    assert ok(api.post("/v1/incr/old?ttl=1m"))["value"] == 6
+    ok(api.post("/v1/incr/a?ttl=1m"))
+    ok(api.post("/v1/transactions", json={"operations": [{"incr": {"key": "b", "ttl": "1m"}}]}))
+    assert [bool(sdk.kv.ttl(key)) for key in ("old", "a", "b")] == [False, True, True]
+
+
 def test_mget_counters_and_history(api, sdk):
     version = sdk.kv.put("bytes", b"\xff").version
     assert ok(api.post("/v1/incr/n"))["value"] == 1

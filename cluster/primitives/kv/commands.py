@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from cluster.levels import BOUNDED
+from cluster.levels import BOUNDED, COUNTERS
 from cluster.primitives.kv import history, keyspace
 from cluster.primitives.kv.chunks import is_collection, length_of, whole
 from cluster.primitives.kv.databases import account
@@ -18,12 +18,18 @@ from cluster.primitives.kv.keyspace import Record
 from cluster.primitives.kv.layouts import IF_ABSENT, IF_PRESENT
 from cluster.primitives.kv.plain import put_plain
 from cluster.primitives.kv.retained_versions import STRING
-from flo.wire.counters import COUNTER_BYTES, is_text, number_of
+from flo.wire.counters import COUNTER_BYTES, is_decimal, is_text, number_of
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
-    from cluster.primitives.kv.layouts import DeleteCommand, ExpireCommand, IncrCommand, PutCommand
+    from cluster.primitives.kv.layouts import (
+        DeleteCommand,
+        ExpireCommand,
+        IncrCommand,
+        IncrTtlCommand,
+        PutCommand,
+    )
     from cluster.primitives.kv.retained_versions import RetainedVersions
     from cluster.state.commands import Result
     from cluster.state.store import ReadTransaction
@@ -96,16 +102,35 @@ def delete(context: Context, command: DeleteCommand) -> Result:
 def incr(context: Context, command: IncrCommand) -> Result:
     """Adds to a counter, a signed 64-bit little endian value. A missing key counts from 0.
 
-    From level 6 on the record is marked as a counter, and text of 8 bytes is refused.
+    From level 6 on the record is marked as a counter, and text of 8 bytes is refused. From level 21
+    on decimal text counts too. It stays text, which JSON and Redis clients can still read.
     """
     _, _, _, _, namespace, key, delta = command
-    full = namespace + b"\x00" + key
+    return _add(context, namespace + b"\x00" + key, delta, 0)
+
+
+def incr_ttl(context: Context, command: IncrTtlCommand) -> Result:
+    """Like `incr`, with a time to live for a missing key."""
+    _, _, _, _, namespace, key, delta, ttl_ms = command
+    expires_at_ms = context.stamp_ms + ttl_ms if ttl_ms else 0
+    if expires_at_ms > EXPIRES_AT_MS_MAX:
+        return TTL_TOO_LONG
+    return _add(context, namespace + b"\x00" + key, delta, expires_at_ms)
+
+
+def _add(context: Context, full: bytes, delta: int, expires_at_ms: int) -> Result:
     stored = keyspace.get(context.txn, full)
     record = live(stored, context.stamp_ms)
     if record is None:
-        total, expires_at_ms = delta, 0
+        total = delta
     elif is_collection(record):
         return IS_COLLECTION
+    elif context.level >= COUNTERS and not record.counter and is_decimal(record.value):
+        total = int(record.value) + delta
+        if not _COUNTER_MIN <= total <= _COUNTER_MAX:
+            return _OUT_OF_RANGE
+        text = str(total).encode()
+        return 0, store(context, full, stored, record.expires_at_ms, text, kind=record.kind), total
     elif len(record.value) != COUNTER_BYTES:
         return _WRONG_TYPE
     elif context.level >= BOUNDED and not record.counter and is_text(record.value):

@@ -10,6 +10,7 @@ INCR = 0x10B
 JSON_SET = 0x10D
 JSON_DELETE = 0x10E
 EXPIRE = 0x113
+INCR_TTL = 0xF01A
 
 IF_ABSENT = 1
 IF_PRESENT = 2
@@ -25,6 +26,8 @@ DeleteCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, int | None]
 """namespace, key, cas"""
 IncrCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, int]
 """namespace, key, delta (signed 64 bits)"""
+IncrTtlCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, int, int]
+"""namespace, key, delta, ttl_ms of a new counter"""
 ExpireCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, int, int | None]
 """namespace, key, ttl_ms (0 clears), cas"""
 JsonSetCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes, bytes, int]

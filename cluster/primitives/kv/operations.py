@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from cluster.gate.refusals import NO_SUCH_KEY, refusal_of, reserved
-from cluster.levels import BOUNDED
+from cluster.levels import BOUNDED, COUNTERS
 from cluster.primitives.kv import commands, documents, json_path, namespaces, queries
 from cluster.primitives.kv import layouts as kv
 from cluster.primitives.kv.range_operations import RANGE_OPERATIONS
@@ -44,7 +44,13 @@ if TYPE_CHECKING:
     from flo.wire.status import Refusal
 
 KeyBody: TypeAlias = (
-    wire.KvPut | wire.KvGet | wire.KvDelete | wire.KvIncr | wire.KvExpire | wire.KvExists
+    wire.KvPut
+    | wire.KvGet
+    | wire.KvDelete
+    | wire.KvIncr
+    | wire.KvIncrTtl
+    | wire.KvExpire
+    | wire.KvExists
 )
 JsonBody: TypeAlias = KvJsonGet | KvJsonSet | KvJsonDelete
 
@@ -86,6 +92,10 @@ def _delete_arguments(body: wire.KvDelete) -> Arguments:
 
 def _incr_arguments(body: wire.KvIncr) -> Arguments:
     return body.namespace, body.key, body.delta
+
+
+def _incr_ttl_arguments(body: wire.KvIncrTtl) -> Arguments:
+    return body.namespace, body.key, body.delta, body.ttl_ms
 
 
 def _expire_arguments(body: wire.KvExpire) -> Arguments:
@@ -225,6 +235,13 @@ INCR = _plain(
         in_transaction=_counter_in_transaction,
     )
 )
+INCR_TTL = INCR._replace(
+    code=kv.INCR_TTL,
+    layout=(NAME, NAME, I64, U64),
+    run=commands.incr_ttl,
+    arguments=_incr_ttl_arguments,
+    level=COUNTERS,
+)
 EXPIRE = _plain(
     Operation(
         kv.EXPIRE,
@@ -277,7 +294,7 @@ EXISTS = _plain(
 )
 
 KV_OPERATIONS = (
-    *(PUT, DELETE, INCR, EXPIRE, GET, WAIT_GET, EXISTS),
+    *(PUT, DELETE, INCR, INCR_TTL, EXPIRE, GET, WAIT_GET, EXISTS),
     Operation(
         queries.HISTORY,
         "read",

@@ -16,7 +16,7 @@ from cluster.levels import (
     RUNS,
     WITHDRAWN_CALLS,
 )
-from cluster.primitives.kv.operations import DELETE, INCR, PUT
+from cluster.primitives.kv.operations import DELETE, INCR, INCR_TTL, PUT
 from cluster.primitives.queue.commands import enqueue_posted
 from cluster.primitives.queue.layouts import ENQUEUE
 from cluster.primitives.queue.operations import QUEUE_OPERATIONS
@@ -53,8 +53,17 @@ _CONDITIONS: Final = ("if_absent", "if_present", "cas", "txn")
 
 _WRITES: Final = {
     each.code: each
-    for each in (PUT, DELETE, INCR, *QUEUE_OPERATIONS, *STREAM_OPERATIONS)
-    if each.code in (PUT.code, DELETE.code, INCR.code, ENQUEUE, STREAM_APPEND, STREAM_APPEND_KEYED)
+    for each in (PUT, DELETE, INCR, INCR_TTL, *QUEUE_OPERATIONS, *STREAM_OPERATIONS)
+    if each.code
+    in (
+        PUT.code,
+        DELETE.code,
+        INCR.code,
+        INCR_TTL.code,
+        ENQUEUE,
+        STREAM_APPEND,
+        STREAM_APPEND_KEYED,
+    )
 }
 _OF_CLIENTS: Final[dict[object, Layout]] = {
     **{code: each.layout for code, each in _WRITES.items()},
@@ -192,9 +201,11 @@ def level_of_posts(command: Fields) -> int:
     """The level that a command needs whose last field are posts."""
     level = RUNS
     for post in command[layouts.LAST_POSTS_AT]:
-        if _is_large(post):
-            return LARGE_RUNS
-        if post[CODE_AT] in (layouts.ORIGIN_START, layouts.ORIGIN_CHILD):
+        if post[CODE_AT] == INCR_TTL.code:
+            level = max(level, INCR_TTL.level)
+        elif _is_large(post):
+            level = max(level, LARGE_RUNS)
+        elif post[CODE_AT] in (layouts.ORIGIN_START, layouts.ORIGIN_CHILD):
             level = max(level, ORIGINS)
         elif post[CODE_AT] == layouts.WITHDRAW:
             level = max(level, WITHDRAWN_CALLS)

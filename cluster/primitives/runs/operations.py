@@ -219,13 +219,13 @@ def _is_large_report(command: Fields) -> bool:
 
 def _level_of_report(command: Fields) -> int:
     if _is_large_report(command):
-        return LARGE_RUNS
+        return max(LARGE_RUNS, delivery.level_of_posts(command))
     what, steps = command[layouts.REPORT_NEXT_AT], command[layouts.REPORT_STEPS_AT]
     if steps and any(
         step[layouts.NEW_STEP_KIND_AT] == EVENT and b"*" in step[layouts.NEW_STEP_NAME_AT]
         for step in steps
     ):
-        return PATTERN_WAITS
+        return max(PATTERN_WAITS, delivery.level_of_posts(command))
     if what == _CONTINUE:
         return max(DEPLOYS, delivery.level_of_posts(command))
     if what > _FAIL or any(step[layouts.NEW_STEP_KIND_AT] == EVENT for step in steps):

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster.levels import ACCESS, BOUNDED_COMMITS
 from cluster.primitives.kv import history, keyspace
 from cluster.primitives.kv.commands import kv_get
-from cluster.primitives.kv.operations import DELETE, EXPIRE, INCR, PUT
+from cluster.primitives.kv.operations import DELETE, EXPIRE, INCR, INCR_TTL, PUT
 from cluster.primitives.queue.limits import refuse_enqueues
 from cluster.primitives.runs.delivery import carry_out
 from cluster.primitives.runs.refusals import posts_full
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from cluster.primitives.transaction.layouts import CommitCommand, Operations, TxnCommitCommand
     from cluster.state.commands import Result
 
-WRITES: dict[int, Operation] = {each.code: each for each in (PUT, DELETE, INCR, EXPIRE)}
+WRITES: dict[int, Operation] = {each.code: each for each in (PUT, DELETE, INCR, INCR_TTL, EXPIRE)}
 """Operations that a transaction may contain."""
 
 WRITTEN_MAX = 4 << 20

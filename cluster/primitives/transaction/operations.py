@@ -91,6 +91,11 @@ def to_committed(result: Result) -> TxnCommitted:
     return TxnCommitted(cast(int, result[1]), cast(int, result[2]))
 
 
+def _level_of_commit(command: tuple[Any, ...]) -> int:
+    changes = [WRITES[code].level for code, *_ in command[COMMIT_CHANGES_AT]]
+    return max([level_of_posts(command), *changes])
+
+
 _CHANGES = CommandListField({code: each.layout for code, each in WRITES.items()}, OPERATIONS_MAX)
 _COMMIT = (U64, _CHANGES, ListOf((NAME, NAME, U64), OPERATIONS_MAX), POSTS)
 _CONDITIONS = CommandListField({kind: it.layout for kind, it in CONDITIONS.items()}, OPERATIONS_MAX)
@@ -118,7 +123,7 @@ TRANSACTION_OPERATIONS = (
         early=_refuse_early,
         slot=_slot,
         level=RUNS,
-        needs=level_of_posts,
+        needs=_level_of_commit,
         rows_at=COMMIT_EXPECTED_AT,
         lists_at=(COMMIT_CHANGES_AT, COMMIT_POSTS_AT),
     ),

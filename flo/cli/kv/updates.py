@@ -16,11 +16,14 @@ from flo.types import KVIncrOptions
 @click.command("incr")
 @click.argument("key")
 @click.option("--by", default=1, show_default=True, type=int, metavar="N", help="Amount to add.")
+@ttl_option()
 @txn_option
 @global_options
 @pass_settings
-def increment(settings: Settings, key: str, *, by: int, txn: int | None) -> None:
+def increment(settings: Settings, key: str, *, by: int, ttl: int | None, txn: int | None) -> None:
     """Add to the counter KEY, and print its new value. A new counter begins at 0.
+
+    Only a new counter gets --ttl.
 
     \b
     JSON: {"key", "value", "version"}, with --txn {"key", "txn"}
@@ -31,9 +34,9 @@ def increment(settings: Settings, key: str, *, by: int, txn: int | None) -> None
 
     async def work(client: FloClient) -> int:
         if txn is not None:
-            await client.kv.resume(txn).incr(key, by)
+            await client.kv.resume(txn).incr(key, by, ttl=(ttl or 0) / 1000)
             return kv_txn.print_held(settings, key, txn)
-        counter = await client.kv.incr(key, KVIncrOptions(delta=by))
+        counter = await client.kv.incr(key, KVIncrOptions(delta=by, ttl_ms=ttl))
         document = {"key": key, "value": counter.value, "version": counter.version}
         output.print_result(document, str(counter.value), settings.output_format)
         return EXIT_OK

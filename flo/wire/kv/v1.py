@@ -32,6 +32,7 @@ from flo.wire.messages.core import (
     KvExpire,
     KvGet,
     KvIncr,
+    KvIncrTtl,
     KvPut,
     Stored,
     Value,
@@ -218,6 +219,20 @@ def _encode_incr(incr: KvIncr) -> DecodedRequestPayload:
     return DecodedRequestPayload(incr.namespace, incr.key, value, options)
 
 
+def _decode_incr_ttl(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvIncrTtl:
+    namespace, key, value, options, _ = payload
+    check_key(namespace, key)
+    reader = Reader(value)
+    delta, ttl_ms = reader.i64(), check_ttl_ms(reader.u64())
+    reader.finish()
+    return KvIncrTtl(namespace, key, delta, ttl_ms, tlv.integer_option(options, tlv.TRANSACTION, 8))
+
+
+def _encode_incr_ttl(incr: KvIncrTtl) -> DecodedRequestPayload:
+    value, options = i64(incr.delta) + u64(incr.ttl_ms), _transaction_options(None, incr.txn)
+    return DecodedRequestPayload(incr.namespace, incr.key, value, options)
+
+
 def _encode_counter(counter: Counter) -> bytes:
     value = counter.value or 0
     if counter.version is None:
@@ -227,7 +242,7 @@ def _encode_counter(counter: Counter) -> bytes:
     return u64(counter.version) + i64(value)
 
 
-def _decode_counter(data: bytes, incr: KvIncr) -> Counter:
+def _decode_counter(data: bytes, incr: KvIncr | KvIncrTtl) -> Counter:
     reader = Reader(data)
     if incr.txn is not None:
         return Counter(None, reader.i64())
@@ -321,6 +336,9 @@ DELETE: Codec[KvDelete, Deleted] = Codec(
     _decode_delete, _encode_delete, _encode_nothing, _decode_deleted, Deleted(False)
 )
 INCR: Codec[KvIncr, Counter] = Codec(_decode_incr, _encode_incr, _encode_counter, _decode_counter)
+INCR_TTL: Codec[KvIncrTtl, Counter] = Codec(
+    _decode_incr_ttl, _encode_incr_ttl, _encode_counter, _decode_counter
+)
 TOUCH: Codec[KvExpire, Done] = Codec(_decode_touch, _encode_touch, _encode_nothing, _decode_done)
 PERSIST: Codec[KvExpire, Done] = Codec(
     _decode_persist, _encode_persist, _encode_nothing, _decode_done

@@ -162,6 +162,16 @@ class KvIncr(NamedTuple):
     txn: int | None = None
 
 
+class KvIncrTtl(NamedTuple):
+    """Like `KvIncr`, with a time to live for a new counter; it needs level 21."""
+
+    namespace: bytes
+    key: bytes
+    delta: int
+    ttl_ms: int
+    txn: int | None = None
+
+
 class KvExpire(NamedTuple):
     """Sets the time to live of a key; 0 removes it."""
 
@@ -328,6 +338,7 @@ Body: TypeAlias = (
     | KvDelete
     | KvScan
     | KvIncr
+    | KvIncrTtl
     | KvExpire
     | KvExists
     | KvHistory

@@ -18,7 +18,7 @@ from flo.wire.codec.tlv import NO_OPTIONS
 from flo.wire.errors import LocalProtocolError, refused
 from flo.wire.kv import v1 as kv_v1
 from flo.wire.limits import check_length, check_namespace
-from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvPut
+from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvIncrTtl, KvPut
 from flo.wire.messages.engine import EngineTasks
 from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.run import FunctionPage, LeasedTasks, RunDetails, RunPage
@@ -191,6 +191,7 @@ _NESTED: Final[dict[object, tuple[int, Any]]] = {
     KvPut: (0x100, kv_v1.PUT),
     KvDelete: (0x103, kv_v1.DELETE),
     KvIncr: (0x10B, kv_v1.INCR),
+    KvIncrTtl: (0xF01A, kv_v1.INCR_TTL),
     KvExpire: (0x113, kv_v1.TOUCH),
     StreamAppend: (0x130, stream.APPEND_V1),
     StreamAppendKeyed: (0xF026, APPEND_KEYED),

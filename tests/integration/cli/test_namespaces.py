@@ -40,7 +40,7 @@ def test_a_size_that_is_none_is_refused(live: Live) -> None:
 
 
 def test_counters_look_like_numbers(live: Live) -> None:
-    live.text("kv", "set", "day", "20241218")
+    live.text("kv", "set", "day", "24-12-18")
     refused = live("kv", "incr", "day")
     assert (refused.exit_code, refused.stdout) == (3, "")
     assert "text" in refused.stderr
@@ -48,7 +48,7 @@ def test_counters_look_like_numbers(live: Live) -> None:
     live.text("kv", "set", "plain", "-", stdin=b"\xfa" + b"\xff" * 7)
 
     assert live.text("kv", "get", "n") == "-6"
-    assert live.text("kv", "mget", "day", "n") == "day\t20241218\nn\t-6\n"
+    assert live.text("kv", "mget", "day", "n") == "day\t24-12-18\nn\t-6\n"
     assert live.text("kv", "list", "n") == "n\t-6\n"
     assert live.text("kv", "history", "n").endswith("\t-6\n")
     assert live("kv", "get", "plain").stdout_bytes == b"\xfa" + b"\xff" * 7
@@ -61,3 +61,10 @@ def test_counters_look_like_numbers(live: Live) -> None:
     assert "counter" not in live.json("kv", "get", "plain")
     assert live.text("kv", "watch", "n", "--limit", "1") == "n\t-6\n"
     assert live.json("kv", "watch", "n", "--limit", "1")["counter"] == -6
+
+
+def test_incr_adds_to_a_stored_integer_and_takes_a_ttl(live: Live) -> None:
+    live.text("kv", "set", "stored", "5")
+    assert live.text("kv", "incr", "stored") == "6\n"
+    live.text("kv", "incr", "new", "--ttl", "60")
+    assert 1000 < live.json("kv", "ttl", "new")["ttl_ms"] <= 60_000

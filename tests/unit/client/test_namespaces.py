@@ -88,7 +88,7 @@ async def test_a_counter_is_read_as_a_number() -> None:
         assert found is not None
         assert found.counter is None
         assert await kv.counter("n") == 6, "from before counters were marked"
-        for value in (b"20241218", b"6", b""):
+        for value in (b"24-12-18", b"6.0", b""):
             there.answers[wire.KvGet] = wire.Value(3, value)
             with pytest.raises(BadRequestError, match="'n' is not a counter"):
                 await kv.counter("n")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.levels import FIRST, NEWEST
+from cluster.levels import COUNTERS, FIRST, NEWEST
 from cluster.partition import transactions
 from cluster.partition.transactions import (
     IDLE_S,
@@ -15,6 +15,7 @@ from cluster.partition.transactions import (
     partition_of_id,
 )
 from cluster.primitives.kv.layouts import INCR
+from cluster.primitives.table import REQUESTS, level_of
 from cluster.primitives.transaction.operations import WRITES
 from flo.wire.messages.core import (
     Body,
@@ -28,6 +29,7 @@ from flo.wire.messages.core import (
     KvExpire,
     KvGet,
     KvIncr,
+    KvIncrTtl,
     KvPut,
     OpenSession,
     Result,
@@ -36,6 +38,7 @@ from flo.wire.messages.core import (
     Value,
 )
 from flo.wire.messages.kv import KvJsonGet, TxnBegin, TxnBegun, TxnCommit, TxnCommitted, TxnRollback
+from flo.wire.messages.run import KvCommitWithOutbox
 from flo.wire.routing import partition_of
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.node.small_cluster import SmallCluster
@@ -63,6 +66,17 @@ def test_operations_are_tried_at_the_level_of_their_partition(monkeypatch):
         txn = begin(cluster)
         ok(cluster.run(KvIncr(NS, A, txn=txn)))
         assert seen[-1] == level
+
+
+def test_the_ttl_of_a_counter_needs_its_level_wherever_it_is_sent(cluster, node):
+    incr, home = KvIncrTtl(NS, A, 1, 5000), partition_of(NS, A, 4)
+    commit = KvCommitWithOutbox(NS, home)
+    for body in (incr, commit._replace(changes=(incr,)), commit._replace(posts=(incr,))):
+        operation = REQUESTS[type(body)]
+        assert level_of((operation.code, 0, 0, 0, *operation.arguments(body))) == COUNTERS
+    replica = cluster.nodes[cluster.replicas[home][0]].partitions[home].replica
+    replica._machine._context.level = COUNTERS - 1
+    assert reason(cluster.run(incr._replace(txn=begin(cluster)), node=node)) is Reason.UNKNOWN_OP
 
 
 @pytest.fixture
@@ -226,7 +240,7 @@ class TestRefusals:
     def test_failed_condition_is_refused_at_once_and_left_out(
         self, cluster: SmallCluster, node: int, body: Body, why: Reason
     ) -> None:
-        ok(cluster.run(KvPut(NS, A, b"1")))
+        ok(cluster.run(KvPut(NS, A, b"text")))
         txn = begin(cluster, node)
         assert reason(cluster.run(body._replace(txn=txn), node=node)) is why  # type: ignore[call-arg]
         committed = commit(cluster, txn, node)

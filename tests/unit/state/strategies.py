@@ -33,12 +33,13 @@ _LENGTHS = [
     *(PIECE_BYTES * pieces - _HEAD_BYTES + more for pieces in (1, 2) for more in (0, 1)),
 ]
 
-TEXT_OF_8_BYTES = b"20241218"
+TEXT_OF_8_BYTES = b"24-12-18"
 keys = st.sampled_from(_LENGTHS).map(lambda length: b"k" * length)
 values = st.sampled_from(
     [
         b"",
         b"value",
+        b"7",
         b'{"a":{"b":1},"c":[ ]}',
         bytes(8),
         b"\xff" * 8,

@@ -61,6 +61,7 @@ ALL: list[Command] = [
     within(Triple(7, 12, 9), put(b"k", b"v", ttl_ms=2**44, flags=3, cas=2**64 - 1)),
     delete(b"k", cas=5),
     incr(b"k", -(2**63)),
+    (0xF01A, *incr(b"k")[1:], 60_000),
     expire(b"k", 0),
     json_set(b"k", b"$.a", b"1", bytes_max=2**32),
     json_delete(b"k"),

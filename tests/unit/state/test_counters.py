@@ -25,7 +25,7 @@ def is_counter(bench: Bench, key: bytes = b"n") -> bool:
     return record.counter
 
 
-@pytest.mark.parametrize("text", [b"20241218", b"Z\xc3\xbcrich1", b"1234567\n"])
+@pytest.mark.parametrize("text", [b"24-12-18", b"Z\xc3\xbcrich1", b"1234567\n"])
 def test_text_of_8_bytes_is_refused(bench: Bench, text: bytes) -> None:
     bench.run(put(b"day", text))
     assert bench.one(incr(b"day"))[0] == Reason.WRONG_TYPE

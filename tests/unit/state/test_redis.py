@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from cluster.levels import LARGE_REDIS, RUNS
+from cluster.levels import COUNTERS, LARGE_REDIS, RUNS
 from cluster.partition.replica import Replica
 from cluster.primitives.kv.commands import IS_COLLECTION, kv_get, kv_history
 from cluster.primitives.redis.running import ENTRY_WORK_MAX
@@ -59,6 +59,15 @@ def test_each_kind_of_client_is_refused_the_others_types(bench):
     assert set(bench.run(*map(native, changes))) == {IS_COLLECTION}
     bench.one(native(kv.incr(b"n", int.from_bytes(b"12345678", "little"))))
     assert "not an integer" in bench("INCR n").message
+
+
+def test_both_kinds_of_client_add_to_decimal_text():
+    bench = RedisBench(level=COUNTERS - 1)
+    bench("INCR n")
+    assert bench.one(native(kv.incr(b"n"))) == (Reason.WRONG_TYPE,)
+    bench.rise(COUNTERS)
+    bench.one(native(kv.incr(b"n", 5)))
+    assert bench("INCR n") == 7
 
 
 def test_keys_from_a_lower_level_are_counted():

@@ -47,6 +47,7 @@ from flo.wire import (
     ValueEntry,
     Values,
 )
+from flo.wire.messages.core import KvIncrTtl
 from flo.wire.messages.node import (
     ClusterIdentity,
     ClusterIdentityRequest,
@@ -210,6 +211,8 @@ def request_of(vector: Vector) -> Body:
             return KvDelete(namespace, key, cas, routing_key, txn)
         case "kv.scan":
             return _scan_of(vector, namespace)
+        case "kv.incr_ttl":
+            return KvIncrTtl(namespace, key, as_integer(args, "delta") or 0, _ttl_ms(args) or 0)
         case "kv.incr":
             delta = as_integer(args, "delta")
             return KvIncr(namespace, key, 1 if delta is None else delta, routing_key, txn)
@@ -300,7 +303,7 @@ def _result(vector: Vector, ok: Json) -> Result | Refusal:
             return _deleted(vector, ok)
         case "kv.scan":
             return _page(fields)
-        case "kv.incr":
+        case "kv.incr" | "kv.incr_ttl":
             return _counter(vector, ok)
         case "kv.expire" | "kv.persist":
             return not_found(vector) if args["key"] == "missing" else Done()
