@@ -74,6 +74,7 @@ _CHANGES_OF_21 = [
     "its versions and tokens",
     "a run can free its concurrency slot during a backoff",
     "`incr` adds to decimal text, and can give a new counter a time to live",
+    "an append can require the stream's last id",
     "a node can move any number of entries to the end of its log",
     "a lease that ends through a freeze or a first crash of the engine costs no attempt",
     "a commit can have conditions beside the versions of keys",
@@ -328,6 +329,9 @@ ROLLBACKS: Final = 21
 
 COUNTERS: Final = 21
 """From this level on `incr` adds to decimal text, and can give a new counter a time to live."""
+
+CONDITIONAL_APPENDS: Final = 21
+"""From this level on an append can require the stream's last id."""
 
 COPIED_ENTRIES: Final = 21
 """From this level on a node's log can have records that copy an entry."""

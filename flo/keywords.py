@@ -107,6 +107,7 @@ class StreamAppendKeywords(NamespaceKeyword, total=False):
     partition: int | None
     partition_key: str | bytes | None
     dedup_key: str | bytes | None
+    expected_last_id: StreamID | None
 
 
 class StreamReadKeywords(NamespaceKeyword, total=False):
@@ -116,6 +117,7 @@ class StreamReadKeywords(NamespaceKeyword, total=False):
     partition: int | None
     count: int | None
     block: Duration | None
+    last: int | None
 
 
 class StreamTrimKeywords(NamespaceKeyword, total=False):

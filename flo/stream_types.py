@@ -287,6 +287,8 @@ class StreamAppendOptions:
             orders.
         dedup_key: For `append`: skip the record if one with this key was appended in the last five
             minutes.
+        expected_last_id: Append only if the stream's last record, of any partition, has this id.
+            `StreamID()` requires an empty or missing stream. It is tested before `dedup_key`.
     """
 
     namespace: str | None = None
@@ -294,6 +296,7 @@ class StreamAppendOptions:
     partition: int | None = None
     partition_key: str | bytes | None = None
     dedup_key: str | bytes | None = None
+    expected_last_id: StreamID | None = None
 
 
 @dataclass
@@ -309,6 +312,8 @@ class StreamReadOptions:
         count: Maximum records per request, 1 to 1,000 (default 100).
         block_ms: Milliseconds to wait for the first record, up to 300,000. By default a read does
             not wait.
+        last: Only the last so many records of the range and partition, 1 to 1,000. It excludes
+            `tail`, and in `read` also `count` and `block_ms`.
     """
 
     namespace: str | None = None
@@ -318,6 +323,7 @@ class StreamReadOptions:
     partition: int | None = None
     count: int | None = None
     block_ms: Duration | None = None
+    last: int | None = None
 
 
 @dataclass

@@ -2,6 +2,7 @@
 
 import builtins
 from collections.abc import AsyncGenerator, Callable, Iterable
+from dataclasses import replace
 from functools import partial
 from typing import Unpack, cast
 
@@ -40,6 +41,7 @@ from flo._validation.stream_arguments import (
     records_limit,
     retention_of,
     settings_of,
+    single_batch,
     wire_id,
     wire_ids,
 )
@@ -63,6 +65,7 @@ from flo.keywords import (
 )
 from flo.stream_types import (
     FIRST_ID,
+    LAST_ID,
     GroupInfo,
     GroupMember,
     GroupSummary,
@@ -144,11 +147,15 @@ class StreamOperations:
             payload: Bytes, text (stored as UTF-8), or any other value (stored as JSON).
             options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
-            **keywords: `headers`, `partition`, `partition_key`, `dedup_key` and `namespace`.
+            **keywords: `headers`, `partition`, `partition_key`, `dedup_key`, `expected_last_id` and
+                `namespace`.
 
         Returns:
             A `StreamAppendResult` with the record's `id`. If `dedup_key` matches an earlier record,
             nothing is added: `id` is that record's, and `repeated` is true.
+
+        Raises:
+            ConflictError: The last id is not `expected_last_id`; `StreamID()` means no records.
 
         Example:
             appended = await client.stream.append("events", b"{}", headers={"type": "created"})
@@ -171,7 +178,8 @@ class StreamOperations:
         """Appends several records to a stream.
 
         Up to 1,000 records and 512 KiB are appended atomically. More are split into several
-        requests, and after an error the earlier ones may have succeeded.
+        requests, and after an error the earlier ones may have succeeded. With `expected_last_id`,
+        more are refused.
 
         Args:
             stream: The stream's name.
@@ -179,8 +187,8 @@ class StreamOperations:
                 `dedup_key`.
             options: The keywords as an object.
             timeout_ms: Time limit of each request in milliseconds. Default: the client's.
-            **keywords: `partition`, `partition_key`, `namespace`, and the `headers` of plain
-                payloads.
+            **keywords: `partition`, `partition_key`, `expected_last_id`, `namespace`, and the
+                `headers` of plain payloads.
 
         Returns:
             The ids of the records, in the same order. For one that its `dedup_key` has skipped, it
@@ -188,6 +196,7 @@ class StreamOperations:
 
         Raises:
             ValidationError: `options` has a `dedup_key`, which would skip all but the first record.
+            ConflictError: The last id is not `expected_last_id`; `StreamID()` means no records.
 
         Example:
             await client.stream.append_batch("events", [b"created", b"paid"])
@@ -219,7 +228,8 @@ class StreamOperations:
             options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
             **keywords: The range (`start`, `end`, `tail`), `partition`, `count` (default 100),
-                `block` (default: no wait) and `namespace`.
+                `block` (default: no wait) and `namespace`. `last` reads so many from the end of the
+                range, in a time that does not depend on the stream's length.
 
         Returns:
             A `StreamReadResult`. Its `records` are empty if the stream does not exist.
@@ -230,6 +240,8 @@ class StreamOperations:
                 await client.stream.read("events", start=page.records[-1].id.next())
         """
         options = merged(options, StreamReadOptions, keywords)
+        if options.last is not None:
+            return StreamReadResult(await self._last(stream, options.last, options, timeout_ms))
         wait_ms = block_ms_of(options.block_ms)
         namespace, name = self._place(stream, options.namespace)
         body = wire.StreamRead(
@@ -260,6 +272,7 @@ class StreamOperations:
             options: The keywords as an object.
             **keywords: As for `read`. `start` is the first id. `tail` yields only records appended
                 after the first request. With `end`, iteration stops when a later record arrives.
+                `last` begins with so many existing records.
 
         Example:
             await client.stream.append("events", b"created")
@@ -270,7 +283,12 @@ class StreamOperations:
         given = merged(options, StreamReadOptions, keywords)
         block_ms = block_ms_of(given.block_ms) or _FOLLOW_BLOCK_MS
         start, tail = given.start, given.tail
-        if tail:
+        if given.last is not None:
+            first = replace(given, count=None, block_ms=None)
+            for record in (await persist(self._caller, partial(self.read, stream, first))).records:
+                start = record.id.next()
+                yield record
+        elif tail:
             # Skip existing records, but include those appended between two reads.
             where = StreamInfoOptions(given.namespace)
             info = await persist(self._caller, partial(self.info, stream, where))
@@ -1062,10 +1080,36 @@ class StreamOperations:
     ) -> builtins.list[StreamID]:
         namespace, name = self._place(stream, options.namespace)
         records = [item_of(item, options.partition_key) for item in items]
+        partition = partition_of(options.partition)
+        if (last_id := wire_id(options.expected_last_id)) is not None:
+            only = wire.StreamAppendIf(namespace, name, single_batch(records), partition, last_id)
+            return appended_ids(await self._write(only, name, timeout_ms), len(records))
         ids: list[StreamID] = []
-        for body in appends_of(namespace, name, records, partition_of(options.partition)):
+        for body in appends_of(namespace, name, records, partition):
             ids += appended_ids(await self._write(body, name, timeout_ms), len(body.records))
         return ids
+
+    async def _last(
+        self, stream: str, count: int, options: StreamReadOptions, timeout_ms: Duration | None
+    ) -> builtins.list[StreamRecord]:
+        within("last", count, 1, READ_LIMIT_MAX)
+        if options.tail or options.count is not None or block_ms_of(options.block_ms):
+            raise ValidationError(
+                "last cannot be combined with tail, count or block: remove them, and use "
+                "follow(last=...) to wait for further records"
+            )
+        namespace, name = self._place(stream, options.namespace)
+        start, end = place_of(options.start or FIRST_ID), place_of(options.end or LAST_ID)
+        partition = partition_of(options.partition)
+        records: list[StreamRecord] = []
+        while len(records) < count:  # Large records need several responses.
+            body = wire.StreamReadLast(namespace, name, start, end, partition, count - len(records))
+            page = read_result(await self._read(body, name, timeout_ms)).records
+            records = page + records
+            if not page or place_of(page[0].id) == start:
+                break
+            end = wire.StreamId(*divmod(int.from_bytes(page[0].id.to_bytes()) - 1, 1 << 64))
+        return records
 
     async def _group_take(
         self,

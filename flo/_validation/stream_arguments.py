@@ -67,6 +67,15 @@ def appends_of(
     return [wire.StreamAppend(namespace, stream, each, partition, key) for each in plain]
 
 
+def single_batch(items: Sequence[wire.KeyedItem]) -> tuple[wire.KeyedItem, ...]:
+    """The records of a conditional append, which cannot be split."""
+    if len(batches_of(items, _keyed_size_of)) != 1:
+        raise ValidationError(
+            "a batch with expected_last_id is atomic: pass 1 to 1,000 records, of 512 KiB in all"
+        )
+    return tuple(items)
+
+
 def appended_ids(result: Result, count: int) -> list[StreamID]:
     """Converts the response to an append of so many records."""
     if isinstance(result, wire.AppendedKeyed):

@@ -255,6 +255,11 @@ class StreamOutbox(_OutboxWriterBase):
             **keywords: `headers`, `partition`, `partition_key`, `dedup_key` and `namespace`.
         """
         options = merged(options, StreamAppendOptions, keywords)
+        if options.expected_last_id is not None:
+            raise ValidationError(
+                "an append in an outbox returns no result, so it cannot have expected_last_id: "
+                "use client.stream.append"
+            )
         item = StreamItem(payload, options.headers, None, options.dedup_key)
         (post,) = _stream_forms.appends_of(
             *self._place(stream, "stream", options.namespace),

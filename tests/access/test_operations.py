@@ -35,7 +35,7 @@ NEEDS = {
     "read": """kv.get kv.mget kv.scan kv.history kv.json_get kv.exists kv.ttl kv.watch stream.read
         kv.watch_set kv.ranges
         stream.info stream.list stream.group_pending stream.group_info stream.group_dlq_list
-        stream.group_list queue.dlq_list queue.dlq_page
+        stream.group_list queue.dlq_list queue.dlq_page stream.read_last
         queue.stats queue.peek queue.list function.list run.get
         run.search
         run.result run.list run.notes event.paths event.listeners engine.read action.status
@@ -45,7 +45,7 @@ NEEDS = {
     "write": """kv.put kv.delete kv.incr kv.json_set kv.json_delete kv.txn_begin kv.txn_commit
         kv.txn_rollback kv.expire kv.persist kv.commit kv.txn_commit_posts kv.delete_prefix
         kv.commit_if kv.txn_claim_outbox
-        stream.append stream.append_keyed kv.incr_ttl
+        stream.append stream.append_keyed kv.incr_ttl stream.append_if
         stream.trim stream.create stream.alter stream.group_create stream.group_join
         stream.group_leave stream.group_read stream.group_ack stream.group_claim stream.group_nack
         stream.group_touch stream.group_delete stream.group_configure stream.group_settle
@@ -105,6 +105,8 @@ FIELDS = {
 OF_OPERATION = {
     "run.search": {"labels": (), "detailed": False, "tags": (b"x",)},
     "stream.append_keyed": {"records": (KeyedItem(b"x"),)},
+    "stream.append_if": {"records": (KeyedItem(b"x"),), "last_id": StreamId(0, 0)},
+    "stream.read_last": {"start": StreamId(0, 0), "end": StreamId(1, 1)},
     "stream.group_settle": {
         "items": (RecordOutcomeReport(StreamId(1, 1), 1, DeliveryOutcome.DONE),)
     },

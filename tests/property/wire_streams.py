@@ -60,7 +60,13 @@ from flo.wire.messages.group import (
 )
 from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
 from flo.wire.messages.queue import QueuePurgeResult
-from flo.wire.messages.stream import AppendedKeyed, KeyedItem, StreamAppendKeyed
+from flo.wire.messages.stream import (
+    AppendedKeyed,
+    KeyedItem,
+    StreamAppendIf,
+    StreamAppendKeyed,
+    StreamReadLast,
+)
 
 NS, S, G, C = b"default", b"events", b"g", b"w1"
 
@@ -168,6 +174,8 @@ V1_ONLY: st.SearchStrategy[Body] = st.one_of(
     st.builds(GroupDlqRequeue, *_GROUP, _ACKED, _U32),
     st.builds(GroupDlqPurge, *_GROUP),
     st.builds(StreamAppendKeyed, *_WHERE, _KEYED_ITEMS, st.none() | _U32),
+    st.builds(StreamAppendIf, *_WHERE, _KEYED_ITEMS, st.none() | _U32, _IDS),
+    st.builds(StreamReadLast, *_WHERE, _IDS, _IDS, st.none() | _U32, _LIMITS),
     st.builds(GroupList, *_WHERE, st.none() | _LIMITS, _GROUPS | st.just(b"")),
 )
 
@@ -302,6 +310,8 @@ TRIED_V1: set[type[Body]] = {
     GroupDlqRequeue,
     GroupDlqPurge,
     StreamAppendKeyed,
+    StreamAppendIf,
+    StreamReadLast,
 }
 
 # For a client that is sent nonsense: what has a response of more than nothing.

@@ -27,6 +27,7 @@ from cluster.primitives.stream.rows import (
     append_records,
     encode_headers,
     key_hash_of,
+    newest_id,
     next_id,
     pack_id,
     records_prefix,
@@ -56,6 +57,7 @@ if TYPE_CHECKING:
     from cluster.primitives.stream.layouts import (
         AlterCommand,
         AppendCommand,
+        AppendIfCommand,
         AppendKeyedCommand,
         CreateCommand,
         DeleteStreamCommand,
@@ -118,6 +120,17 @@ def append_keyed(context: Context, command: AppendKeyedCommand) -> Result:
             dedup.remember(context, dedup_key, of, context.stamp_ms + DEDUP_MS)
         added.append((of[0], of[1], 0))
     return 0, tuple(added)
+
+
+def append_if(context: Context, command: AppendIfCommand) -> Result:
+    """Like `append_keyed`, if the last remaining record has this id; 0-0 stands for none."""
+    code, _, _, _, namespace, name, items, partition, ms, sequence = command
+    stream = live_stream(context, object_key(STREAM_KIND, namespace, name))
+    last_ms, last = FIRST_ID if stream is None else newest_id(context.txn, stream)
+    if last_ms != ms or last != sequence:
+        text = f"the stream's last id is {last_ms}-{last}, not {ms}-{sequence}: read it again"
+        return int(Reason.CONDITION_FAILED), text.encode()
+    return append_keyed(context, (code, 0, 0, 0, namespace, name, items, partition))
 
 
 def _refuse_append(

@@ -10,6 +10,7 @@ STREAM_CREATE = 0x13D
 STREAM_ALTER = 0x13F
 STREAM_DELETE = 0x140
 STREAM_APPEND_KEYED = 0xF026
+STREAM_APPEND_IF = 0xF028
 
 RecordItem: TypeAlias = tuple[bytes, tuple[tuple[bytes, bytes], ...]]
 """payload, headers"""
@@ -27,6 +28,10 @@ AppendKeyedCommand: TypeAlias = tuple[
     int, int, int, int, bytes, bytes, tuple[KeyedRecordItem, ...], int | None
 ]
 """namespace, stream, records, partition"""
+AppendIfCommand: TypeAlias = tuple[
+    int, int, int, int, bytes, bytes, tuple[KeyedRecordItem, ...], int | None, int, int
+]
+"""namespace, stream, records, partition, the expected last id in two parts"""
 TrimCommand: TypeAlias = tuple[
     *tuple[int, int, int, int, bytes, bytes],
     *tuple[int | None, int | None, int | None, int | None, int | None],

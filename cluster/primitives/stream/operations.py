@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from cluster.gate.refusals import out_of_range, reserved
-from cluster.levels import FIRST, HISTORY, KEYED_APPENDS
+from cluster.levels import CONDITIONAL_APPENDS, FIRST, HISTORY, KEYED_APPENDS
 from cluster.primitives.operation import Operation
 from cluster.primitives.stream import commands, layouts, queries
 from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, key_hash_of
@@ -16,6 +16,7 @@ from cluster.state.fields import (
     FLAG,
     NAME,
     OPTIONAL_U64,
+    U64,
     VALUE,
     Bytes,
     ListOf,
@@ -41,7 +42,9 @@ if TYPE_CHECKING:
 NamedBody: TypeAlias = (
     wire.StreamAppend
     | wire.StreamAppendKeyed
+    | wire.StreamAppendIf
     | wire.StreamRead
+    | wire.StreamReadLast
     | wire.StreamInfo
     | wire.StreamTrim
     | wire.StreamCreate
@@ -73,7 +76,9 @@ def refuse_early(body: NamedBody) -> Refusal | None:
     return reserved(body.stream)
 
 
-def _refuse_append_early(body: wire.StreamAppend | wire.StreamAppendKeyed) -> Refusal | None:
+def _refuse_append_early(
+    body: wire.StreamAppend | wire.StreamAppendKeyed | wire.StreamAppendIf,
+) -> Refusal | None:
     most = 0
     for item in body.records:
         if item.headers:
@@ -115,11 +120,20 @@ def _append_arguments(body: wire.StreamAppend) -> Arguments:
     return body.namespace, body.stream, records, body.partition, body.partition_key
 
 
-def _keyed_arguments(body: wire.StreamAppendKeyed) -> Arguments:
+def _keyed_arguments(body: wire.StreamAppendKeyed | wire.StreamAppendIf) -> Arguments:
     records = [
         (item.payload, item.headers, item.partition_key, item.dedup_key) for item in body.records
     ]
     return body.namespace, body.stream, tuple(records), body.partition
+
+
+def _if_arguments(body: wire.StreamAppendIf) -> Arguments:
+    return *_keyed_arguments(body), *body.last_id
+
+
+def _last_arguments(body: wire.StreamReadLast) -> Arguments:
+    namespace, name, start, end, partition, limit = body
+    return _read_arguments(wire.StreamRead(namespace, name, start, end, False, partition, limit))
 
 
 def _read_arguments(body: wire.StreamRead) -> Arguments:
@@ -254,6 +268,17 @@ STREAM_OPERATIONS = (
         level=KEYED_APPENDS,
     ),
     _write(
+        layouts.STREAM_APPEND_IF,
+        (ListOf((VALUE, _HEADERS, _KEY, _KEY), APPEND_RECORDS_MAX), _PARTITION, U64, U64),
+        commands.append_if,
+        _if_arguments,
+    )._replace(
+        answer=_appended_keyed,
+        early=_refuse_append_early,
+        rows_at=layouts.APPEND_RECORDS_AT,
+        level=CONDITIONAL_APPENDS,
+    ),
+    _write(
         layouts.STREAM_TRIM,
         (OPTIONAL_U64, OPTIONAL_U64, *_RETENTION, _YES),
         commands.trim,
@@ -271,6 +296,9 @@ STREAM_OPERATIONS = (
     ),
     on_stream("read", queries.STREAM_READ, _READ, queries.read, _read_arguments)._replace(
         answer=records_answer, bounded=True, wait_ms=_wait_ms, waiting=queries.WAIT_STREAM_READ
+    ),
+    on_stream("read", queries.STREAM_READ_LAST, _READ, queries.read_last, _last_arguments)._replace(
+        answer=records_answer, bounded=True
     ),
     on_stream("read", queries.WAIT_STREAM_READ, _READ, queries.wait_read, _read_arguments)._replace(
         answer=records_answer, requests=(), bounded=True, empty=wire.Records(()), waits_for=_topics

@@ -26,13 +26,14 @@ STREAM_LIST = 0x13B
 GROUP_PENDING = 0x156
 GROUP_INFO = 0x15B
 GROUP_DLQ_LIST = 0xF023
+STREAM_READ_LAST = 0xF029
 GROUP_LIST = 0xF039
 WAIT_STREAM_READ = 0x10131
 """A blocking read: an internal code, outside the range of the wire protocol."""
 NO_PARTITION = -1
 """Means all partitions; as a key hash, that no key was given."""
 
-# The arguments of both reads of a stream; an id takes two fields.
+# The arguments of the reads of a stream; an id takes two fields.
 _READ_START_AT: Final = 2
 _READ_END_AT: Final = 4
 _READ_TAIL_AT: Final = 9
@@ -59,7 +60,12 @@ def wait_read(view: ReadView, args: Sequence[object]) -> Result:
     return result if result[STATUS_AT] != 0 or result[2] else (EMPTY,)
 
 
-def _read_range(view: ReadView, args: Sequence[object]) -> Result:
+def read_last(view: ReadView, args: Sequence[object]) -> Result:
+    """Like `read`, for the last records of the range."""
+    return _read_range(view, args, from_end=True)
+
+
+def _read_range(view: ReadView, args: Sequence[object], *, from_end: bool = False) -> Result:
     namespace, name = cast("Sequence[bytes]", args[:ARG_NAMES_END])
     start_ms, start, end_ms, end, partition, key_hash, limit = cast(
         "Sequence[int]", args[_READ_START_AT:_READ_TAIL_AT]
@@ -79,6 +85,7 @@ def _read_range(view: ReadView, args: Sequence[object]) -> Result:
         limit=max(1, limit),
         max_bytes=max_bytes,
         stamp_ms=view.stamp_ms,
+        from_end=from_end,
     )
 
 

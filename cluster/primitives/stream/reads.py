@@ -22,7 +22,9 @@ from cluster.primitives.stream.rows import (
     decode_stream,
     newest_id,
     scan_partition,
+    scan_partition_back,
     scan_records,
+    scan_records_back,
 )
 from flo.wire.status import Reason
 
@@ -67,6 +69,7 @@ def read_stream(
     limit: int,
     max_bytes: int,
     stamp_ms: int = 0,
+    from_end: bool = False,
 ) -> Result:
     """`(0, name, records)`, oldest first; as many as fit in `max_bytes`, but at least one."""
     stream = find_stream(txn, namespace, name, stamp_ms)
@@ -76,15 +79,19 @@ def read_stream(
     if partition is None and key_hash is not None:
         partition = key_hash % stream.partition_count
     if partition is None:
-        rows = scan_records(txn, stream, start)
+        rows = scan_records_back(txn, stream, end) if from_end else scan_records(txn, stream, start)
+    elif from_end:
+        rows = scan_partition_back(txn, stream, partition, end)
     else:
         rows = scan_partition(txn, stream, partition, start)
     page = RecordPage(name, max_bytes, PAGE_BYTES_MAX)
     for row in islice(rows, limit):
-        if row.id > end or not page.add(row):
+        if (row.id < start if from_end else row.id > end) or not page.add(row):
             break
     if page.refused is not None:
         return int(Reason.FIELD_TOO_LONG), page.refused
+    if from_end:
+        page.rows.reverse()
     return 0, name, tuple(map(recorded, page.rows))
 
 

@@ -409,6 +409,25 @@ def scan_partition(
         yield get_record(txn, stream.stream_id, (ms, sequence))
 
 
+def scan_partition_back(
+    txn: ReadTransaction, stream: Stream, partition: int, start: Id
+) -> Iterator[RecordRow]:
+    """Like `scan_records_back`, for one partition."""
+    if partition >= stream.partition_count:
+        return
+    if stream.partitions <= 1:
+        yield from scan_records_back(txn, stream, start)
+        return
+    prefix = _PART.pack(stream.stream_id, partition)
+    first = prefix + pack_id(stream.first)
+    for key, row in txn.scan_back(Table.STREAM_PARTS, prefix + pack_id(start)):
+        if key < first:
+            return
+        unseal(Table.STREAM_PARTS, key, row)
+        ms, sequence = _ID.unpack_from(key, len(prefix))
+        yield get_record(txn, stream.stream_id, (ms, sequence))
+
+
 def delete_record(txn: WriteTransaction, key: bytes, row: bytes) -> None:
     """Deletes the row of a trimmed record."""
     txn.delete(Table.STREAM_RECORDS, key)

@@ -94,6 +94,27 @@ class StreamAppendKeyed(NamedTuple):
     partition: int | None = None
 
 
+class StreamAppendIf(NamedTuple):
+    """Like `StreamAppendKeyed`, if the last record has this id (0-0: none); it needs level 21."""
+
+    namespace: bytes
+    stream: bytes
+    records: tuple[KeyedItem, ...]
+    partition: int | None
+    last_id: StreamId
+
+
+class StreamReadLast(NamedTuple):
+    """Like `StreamRead`, for the last records of the range that fit in a response."""
+
+    namespace: bytes
+    stream: bytes
+    start: StreamId
+    end: StreamId
+    partition: int | None
+    limit: int
+
+
 class StreamRead(NamedTuple):
     """Reads records from `start` to `end`, both included, oldest first.
 
@@ -232,7 +253,9 @@ class StreamListing(NamedTuple):
 StreamBody: TypeAlias = (
     StreamAppend
     | StreamAppendKeyed
+    | StreamAppendIf
     | StreamRead
+    | StreamReadLast
     | StreamInfo
     | StreamTrim
     | StreamCreate

@@ -39,6 +39,7 @@ from flo.wire.messages.stream import (
     Records,
     StreamAlter,
     StreamAppend,
+    StreamAppendIf,
     StreamAppendKeyed,
     StreamCreate,
     StreamDelete,
@@ -47,11 +48,12 @@ from flo.wire.messages.stream import (
     StreamList,
     StreamListing,
     StreamRead,
+    StreamReadLast,
     StreamTrim,
     Trimmed,
 )
 from flo.wire.stream import admin as stream_admin
-from flo.wire.stream import group, group_admin, group_list, group_settle, keyed_append
+from flo.wire.stream import group, group_admin, group_list, group_settle, keyed_append, read_last
 from flo.wire.stream import sdk as stream
 
 _READ = OpTraits("read", "stream", True)
@@ -88,6 +90,18 @@ STREAM_ROWS: tuple[Op, ...] = (
         "stream.append_keyed",
         _WRITE,
         messages(StreamAppendKeyed, AppendedKeyed, keyed_append.APPEND_KEYED, None),
+    ),
+    row(
+        0xF028,
+        "stream.append_if",
+        _WRITE,
+        messages(StreamAppendIf, AppendedKeyed, keyed_append.APPEND_IF, None),
+    ),
+    row(
+        0xF029,
+        "stream.read_last",
+        _READ,
+        messages(StreamReadLast, Records, read_last.READ_LAST, None),
     ),
 )
 

@@ -227,6 +227,7 @@ def purge(*, group: bytes = GROUP, stream: bytes = STREAM) -> Command:
 
 EVERY_COMMAND: list[Command] = [
     append(b"", b"payload", headers=((b"name", b"value"),), partition=2**32 - 1, key=b"k"),
+    (stream_codes.STREAM_APPEND_IF, *append_keyed((b"", None, None))[1:], 2**64 - 1, 0),
     append_keyed((b"", None, None), (b"payload", b"k", b"once"), partition=2**32 - 1),
     trim((2**64 - 1, 2**64 - 1), Bounds(1, 2, 3), dry_run=True),
     create(1024, Bounds(0, 0, 0)),

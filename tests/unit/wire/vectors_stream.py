@@ -32,7 +32,13 @@ from flo.wire import (
     Trimmed,
 )
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER
-from flo.wire.messages.stream import AppendedKeyed, KeyedItem, StreamAppendKeyed
+from flo.wire.messages.stream import (
+    AppendedKeyed,
+    KeyedItem,
+    StreamAppendIf,
+    StreamAppendKeyed,
+    StreamReadLast,
+)
 from tests.unit.wire.vector_files import (
     Args,
     Json,
@@ -195,7 +201,7 @@ def _appended(_vector: Vector, ok: Json) -> Result:
     return Appended(known_id(lower(ok)["id"]))
 
 
-def _append_keyed(vector: Vector) -> Body:
+def _append_keyed(vector: Vector) -> StreamAppendKeyed:
     records = tuple(
         KeyedItem(as_bytes(payload), (), *[key and as_bytes(key) for key in keys])
         for payload, *keys in map(as_list, as_list(vector.args["records"]))
@@ -269,6 +275,14 @@ def _listing(_vector: Vector, ok: Json) -> Result:
 REQUESTS: dict[str, Callable[[Vector], Body]] = {
     "stream.append": _append,
     "stream.append_keyed": _append_keyed,
+    "stream.append_if": lambda it: StreamAppendIf(*_append_keyed(it), known_id(it.args["last_id"])),
+    "stream.read_last": lambda it: StreamReadLast(
+        *stream_of(it),
+        known_id(it.args["start"]),
+        known_id(it.args["end"]),
+        as_integer(it.args, "partition"),
+        as_integer(it.args, "count") or 0,
+    ),
     "stream.read": _read,
     "stream.info": _info,
     "stream.trim": _trim,
@@ -281,6 +295,8 @@ REQUESTS: dict[str, Callable[[Vector], Body]] = {
 RESULTS: dict[str, Callable[[Vector, Json], Result | Refusal]] = {
     "stream.append": _appended,
     "stream.append_keyed": _appended_keyed,
+    "stream.append_if": _appended_keyed,
+    "stream.read_last": records_of,
     "stream.read": records_of,
     "stream.info": _info_result,
     "stream.trim": _trimmed,
