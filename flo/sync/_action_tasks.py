@@ -202,7 +202,7 @@ class WorkerOperations:
             worker_id: The worker's unique name.
             action_name: The name of the run's action.
             task_id: The run's id, from its `TaskAssignment`.
-            result: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
+            result: Bytes, text (stored as UTF-8), or any other value (stored as JSON).
             options: `outcome` (default "success") and `namespace`.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 

@@ -69,7 +69,7 @@ class ActionOperations:
 
         Args:
             name: The action's name.
-            input_data: Up to 1 MiB of bytes, text (sent as UTF-8), or a dict or list (sent as
+            input_data: Up to 1 MiB of bytes, text (sent as UTF-8), or any other value (sent as
                 JSON).
             options: `labels`, `priority`, `delay_ms`, `idempotency_key` and `namespace`.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.

@@ -312,12 +312,14 @@ class KVOperations:
 
         A missing key starts at 0. An existing key keeps its expiry. The value is 8 bytes, little
         endian. Until the next `put`, results of `get`, `mget` and `history` have it in `counter`.
+        An integer that `put` or a Redis client has stored counts too, and stays decimal text.
 
         Args:
             key: The key. Text is encoded as UTF-8.
             options: The amount to add, or the keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
-            **keywords: `delta` (default 1, may be negative) and `namespace`.
+            **keywords: `delta` (default 1, may be negative), `ttl` (only for a new counter) and
+                `namespace`.
 
         Returns:
             An `IncrResult` with the new `value` and `version`.
@@ -342,7 +344,7 @@ class KVOperations:
         timeout_ms: Duration | None = None,
         **keywords: Unpack[GetKeywords],
     ) -> int | None:
-        """Reads a counter that `incr` wrote, without changing it.
+        """Reads a counter, or an integer that `put` has stored, without changing it.
 
         Args:
             key: The key. Text is encoded as UTF-8.

@@ -150,7 +150,7 @@ class SerializableTransaction:
         """
         self._runner.run(self._wrapped.delete(key))
 
-    def incr(self, key: str | bytes, delta: int = 1) -> None:
+    def incr(self, key: str | bytes, delta: int = 1, *, ttl: Duration | None = None) -> None:
         """Adds to a counter when the transaction commits. It reads nothing, so it cannot conflict.
 
         If the key holds no counter, or the sum overflows, `transact` raises BadRequestError.
@@ -158,11 +158,12 @@ class SerializableTransaction:
         Args:
             key: A key in the transaction's partition.
             delta: The amount to add (default 1, may be negative).
+            ttl: The time to live of a new counter: seconds, or text such as "1m".
 
         Example:
             client.kv.transact("{a}", lambda txn: txn.incr("{a}visits"))
         """
-        self._runner.run(self._wrapped.incr(key, delta))
+        self._runner.run(self._wrapped.incr(key, delta, ttl=ttl))
 
     def expire(self, key: str | bytes, ttl_ms: Duration) -> None:
         """Sets or removes a key's time to live when the transaction commits.

@@ -119,18 +119,19 @@ class Transaction:
         """
         self._runner.run(self._wrapped.delete(key, options, **keywords))
 
-    def incr(self, key: str | bytes, delta: int = 1) -> None:
+    def incr(self, key: str | bytes, delta: int = 1, *, ttl: Duration | None = None) -> None:
         """Adds to a counter when the transaction commits.
 
         Args:
             key: A key in the transaction's partition.
             delta: The amount to add (default 1, may be negative).
+            ttl: The time to live of a new counter: seconds, or text such as "1m".
 
         Example:
             with client.kv.transaction("{a}") as txn:
                 txn.incr("{a}visits")
         """
-        self._runner.run(self._wrapped.incr(key, delta))
+        self._runner.run(self._wrapped.incr(key, delta, ttl=ttl))
 
     def expire(
         self,

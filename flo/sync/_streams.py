@@ -90,11 +90,15 @@ class StreamOperations:
             payload: Bytes, text (stored as UTF-8), or any other value (stored as JSON).
             options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
-            **keywords: `headers`, `partition`, `partition_key`, `dedup_key` and `namespace`.
+            **keywords: `headers`, `partition`, `partition_key`, `dedup_key`, `expected_last_id` and
+                `namespace`.
 
         Returns:
             A `StreamAppendResult` with the record's `id`. If `dedup_key` matches an earlier record,
             nothing is added: `id` is that record's, and `repeated` is true.
+
+        Raises:
+            ConflictError: The last id is not `expected_last_id`; `StreamID()` means no records.
 
         Example:
             appended = client.stream.append("events", b"{}", headers={"type": "created"})
@@ -116,7 +120,8 @@ class StreamOperations:
         """Appends several records to a stream.
 
         Up to 1,000 records and 512 KiB are appended atomically. More are split into several
-        requests, and after an error the earlier ones may have succeeded.
+        requests, and after an error the earlier ones may have succeeded. With `expected_last_id`,
+        more are refused.
 
         Args:
             stream: The stream's name.
@@ -124,8 +129,8 @@ class StreamOperations:
                 `dedup_key`.
             options: The keywords as an object.
             timeout_ms: Time limit of each request in milliseconds. Default: the client's.
-            **keywords: `partition`, `partition_key`, `namespace`, and the `headers` of plain
-                payloads.
+            **keywords: `partition`, `partition_key`, `expected_last_id`, `namespace`, and the
+                `headers` of plain payloads.
 
         Returns:
             The ids of the records, in the same order. For one that its `dedup_key` has skipped, it
@@ -133,6 +138,7 @@ class StreamOperations:
 
         Raises:
             ValidationError: `options` has a `dedup_key`, which would skip all but the first record.
+            ConflictError: The last id is not `expected_last_id`; `StreamID()` means no records.
 
         Example:
             client.stream.append_batch("events", [b"created", b"paid"])
@@ -156,7 +162,8 @@ class StreamOperations:
             options: The keywords as an object.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
             **keywords: The range (`start`, `end`, `tail`), `partition`, `count` (default 100),
-                `block` (default: no wait) and `namespace`.
+                `block` (default: no wait) and `namespace`. `last` reads so many from the end of the
+                range, in a time that does not depend on the stream's length.
 
         Returns:
             A `StreamReadResult`. Its `records` are empty if the stream does not exist.
@@ -186,6 +193,7 @@ class StreamOperations:
             options: The keywords as an object.
             **keywords: As for `read`. `start` is the first id. `tail` yields only records appended
                 after the first request. With `end`, iteration stops when a later record arrives.
+                `last` begins with so many existing records.
 
         Example:
             client.stream.append("events", b"created")

@@ -6,6 +6,9 @@ import subprocess
 import sys
 from pathlib import Path
 
+from tests.integration import short_forms
+from tests.integration.kit import blocking_source
+
 ROOT = Path(__file__).parents[2]
 
 # Each line that must not type-check ends with the code of mypy's complaint. All others must.
@@ -149,12 +152,15 @@ async def use_functions(client: FloClient, error: StepError) -> Function[int, in
 def test_misuse_does_not_type_check(tmp_path: Path) -> None:
     program = tmp_path / "program.py"
     program.write_text(SNIPPET)
+    programs = [program, tmp_path / "async_program.py", tmp_path / "blocking_program.py"]
+    shutil.copy(short_forms.__file__, programs[1])
+    programs[2].write_text(blocking_source(short_forms))
     cache = tmp_path / "cache"
     # With the project's options, which are strict, mypy can use what `make check` has found.
     if (ROOT / ".mypy_cache").is_dir():
         shutil.copytree(ROOT / ".mypy_cache", cache)
     ran = subprocess.run(
-        [sys.executable, "-m", "mypy", "--cache-dir", str(cache), str(program)],
+        [sys.executable, "-m", "mypy", "--cache-dir", str(cache), *programs],
         cwd=ROOT,
         capture_output=True,
         text=True,
