@@ -9,7 +9,7 @@ from flo._kv_read_set import ReadSet, split_names
 from flo._kv_txn_routing import TxnRouting
 from flo._rpc.caller import RpcCaller, timeout_s
 from flo._validation.names import decode_key, encode_key
-from flo._worker.acks import explained
+from flo._worker.acks import explained, refused_acks
 from flo.argument_types import Duration
 from flo.exceptions import (
     ConflictError,
@@ -141,6 +141,8 @@ class Attempts:
                     self._note_conflict(txn, may_starve=True)
                     return False
                 if txn._acks and isinstance(error, ServerError) and error.reason in _ENDS_ACKS:
+                    if error.reason is Reason.STALE_REPORT:
+                        refused_acks.get([]).extend(txn._acks.values())
                     raise explained(error, "txn.ack") from None
                 failure = error
         # Other errors, such as an invalid key, may come from what the function has read.

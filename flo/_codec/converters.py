@@ -59,8 +59,11 @@ class ConverterCache(dict[object, TypeConverter]):
 
     restores: whether a record comes back as it was, and not just as its constructor makes it.
     is_own: only the app's code writes these values, so a constructor's checks may be passed over.
+    reads_arrays: a named tuple may be an array, as `json` writes it.
     untyped: the converter for the places without a type.
     """
+
+    reads_arrays = False
 
     def __init__(
         self, *, restores: bool = True, is_own: bool = False, untyped: TypeConverter | None = None
@@ -360,6 +363,8 @@ def _record(kind: type[Any], parts: tuple[object, ...], begun: ConverterCache) -
         return convert(0, {name: getattr(value, name) for name in fields})
 
     def load(data: object) -> object:
+        if begun.reads_arrays and isinstance(data, list) and issubclass(kind, tuple):
+            data = dict(zip(hints, data, strict=False)) if len(data) <= len(hints) else data
         return _made(kind, convert(1, data))
 
     later: dict[str, TypeConverter] = {}

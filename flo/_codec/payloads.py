@@ -43,8 +43,8 @@ def parse(data: bytes) -> Any:
 
 def decode(data: bytes, kind: object) -> Any:
     """Raises ValueError, or TypeError for a type that JSON cannot hold."""
-    if kind in (bytes, str):
-        return data if kind is bytes else data.decode()
+    if kind in (str, bytes, bytes | None):
+        return data.decode() if kind is str else data
     load = _converter(kind).load
     try:
         return _load(data, kind)
@@ -63,8 +63,9 @@ def construct(data: bytes, cls: Callable[..., Any]) -> Any:
     if MARK_PREFIX in data or not (is_dataclass or hasattr(cls, "model_validate_json")):
         with suppress(ValueError, *_CANNOT_LOAD):
             made = _load(data, cls)
-            is_typed_dict = hasattr(cls, "__required_keys__")
-            return parse(data) | made if is_typed_dict else made  # With its undeclared keys.
+            if not hasattr(cls, "__required_keys__"):
+                return made
+            return parse(data) | _converted_fields(cls, parse(data))  # With undeclared keys.
     try:
         plain = parse(data)
         made = cls(**plain) if isinstance(plain, dict) else cls(plain)
@@ -73,19 +74,25 @@ def construct(data: bytes, cls: Callable[..., Any]) -> Any:
             return decode(data, cls)
         raise
     if is_dataclass and isinstance(plain, dict):
-        _convert_fields(made, plain)
+        # Only the fields that the constructor has left as they were.
+        kept = {name: each for name, each in plain.items() if getattr(made, name, None) is each}
+        if converted := _converted_fields(cls, kept):
+            fresh = parse(data)
+            fresh |= _converted_fields(cls, {name: fresh[name] for name in converted})
+            with suppress(Exception):  # It may derive attributes from them, or need their text.
+                return cls(**fresh)
+            put_fields(made, converted)
     return made
 
 
-def _convert_fields(record: object, given: dict[str, object]) -> None:
-    """Converts those that fit their annotations, and that the constructor has left as they were."""
-    kind: type = type(record)
+def _converted_fields(kind: Any, given: dict[str, object]) -> dict[str, object]:
+    """Those that fit their annotations, and are more than plain JSON."""
+    found = {}
     for name, hint in _hints(kind).items():
-        if name in given and getattr(record, name, None) is given[name]:
-            with suppress(*_CANNOT_LOAD):
-                value = _converter(hint).load(given[name])
-                if _has_objects(value):
-                    put_fields(record, {name: value})
+        with suppress(KeyError, *_CANNOT_LOAD):
+            if _has_objects(value := _converter(hint).load(given[name])):
+                found[name] = value
+    return found
 
 
 def _has_objects(value: object) -> bool:
@@ -106,7 +113,9 @@ def _hints(kind: type) -> dict[str, object]:
 
 @lru_cache(maxsize=1024)
 def _converter(annotation: Any) -> TypeConverter:
-    return converter_of(annotation, ConverterCache())
+    cache = ConverterCache()
+    cache.reads_arrays = True
+    return converter_of(annotation, cache)
 
 
 def _parse(data: bytes) -> Any:

@@ -6,6 +6,7 @@ one outcome at a time, which every server understands.
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from contextvars import ContextVar
 from typing import NamedTuple, TypeAlias, cast
 
 from flo._rpc.caller import RpcCaller
@@ -25,6 +26,9 @@ from flo.wire.status import Reason
 
 Key: TypeAlias = int | StreamID
 """The number of a message or the id of a record, with the token of its delivery if it has one."""
+
+refused_acks: ContextVar[list[tuple[Origin, Key]]] = ContextVar("flo refused acks")
+"""The deliveries that a handler's transactions have found stale, through any client."""
 
 
 class DeliveryReport(NamedTuple):

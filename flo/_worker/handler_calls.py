@@ -5,7 +5,7 @@ import re
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from functools import partial
-from inspect import isawaitable, iscoroutinefunction
+from inspect import isasyncgen, isawaitable, iscoroutinefunction, isgenerator
 from typing import cast
 
 from flo._util.thread_pool import ThreadPool, ThreadPoolJob
@@ -15,6 +15,7 @@ from flo._worker.inflight import InFlightDelivery
 from flo.worker_types import DeliveryContext, QueueContext
 
 _NEEDS_LOOP = re.compile("no (running|current) event loop|Non-thread-safe operation")
+_MAKE_FUTURES = {"create_task", "ensure_future", "gather", "get_running_loop", "wrap_future"}
 _AWAITABLE = re.compile(r"[\w.]*\b(Awaitable|Coroutine|Future|Task)\[")
 
 current_caller: ContextVar["HandlerCaller | None"] = ContextVar("flo caller", default=None)
@@ -67,6 +68,8 @@ class HandlerCaller:
         finally:
             if not ended.done():
                 self.leftovers[delivery] = ended
+        if not isawaitable(result) and (isgenerator(result) or isasyncgen(result)):
+            raise NotAsyncError
         if isawaitable(result):
             self._is_async, context.__class__ = True, kind
             await asyncio.create_task(_awaited(result), context=variables)
@@ -81,6 +84,9 @@ def _is_async(code: object) -> bool:
     if iscoroutinefunction(code) or iscoroutinefunction(type(code).__call__):
         return True
     if _AWAITABLE.match(str(getattr(code, "__annotations__", {}).get("return"))):
+        return True
+    names = set(getattr(getattr(code, "__code__", None), "co_names", ()))
+    if "asyncio" in names and names & _MAKE_FUTURES and not names & {"run", "run_until_complete"}:
         return True
     inner = code.func if isinstance(code, partial) else getattr(code, "__wrapped__", None)
     return inner is not None and _is_async(inner)

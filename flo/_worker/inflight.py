@@ -13,7 +13,7 @@ from flo._worker.handler import retry_delay_ms
 from flo._worker.leases import LEASE_MS, DeliveryLeases, Filed
 from flo._worker.ordering import OrderingGroups
 from flo._worker.postponing import is_refusal, may_commit_later, postponement
-from flo.exceptions import FloError, LeaseLostError, NonRetryableError
+from flo.exceptions import FloError, LeaseLostError, NonRetryableError, ValidationError
 from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.worker_types import DeliveryContext
 
@@ -280,10 +280,14 @@ class Consumer:
         self._return(waiting)
 
     def release(self, keys: Iterable[object]) -> None:
-        self._leases.release(keys)
         for key in keys:
             if delivery := self.deliveries.get(cast(Key, key)):
+                if delivery.outbox:
+                    raise ValidationError(
+                        f"{delivery} has writes in ctx.outbox: use ctx.ack, ctx.nack or ctx.touch"
+                    )
                 delivery.is_closed = True
+        self._leases.release(keys)
 
     async def give_back(self) -> None:
         filed = self._return(self._waiting())

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from flo._rpc.held_leases import LeaseHolderRegistry
 from flo._rpc.observer import EventReporter
 from flo._rpc.retry_loop import PAUSES
+from flo._worker.acks import refused_acks
 from flo._worker.handler import NotAsyncError, cancelled, run_handler, too_long
 from flo._worker.handler_calls import HandlerCaller, current_caller
 from flo._worker.inflight import Consumer, DeliverySource, InFlightDelivery, lease_lost
@@ -236,8 +237,13 @@ class WorkerLoop:
         if self._misuse is not None:
             return self._misuse
         limit_s = self._measures.limit_s
+        refused_acks.set([])
         try:
             _, error, is_late = await run_handler(partial(self._caller.call, delivery), limit_s)
+            if (delivery.consumer.source.acknowledger.origin, delivery.key) in refused_acks.get():
+                # The handler may have caught the error, and its return must not acknowledge.
+                delivery.consumer.note_stale(delivery)
+                return lease_lost(delivery)
             if error is None and delivery.outbox:
                 _, error, is_late = await run_handler(delivery.commit)
             if error is not None and delivery.is_postponed_by(error):
@@ -259,8 +265,9 @@ class WorkerLoop:
         """Ends the worker: with each message it would do the work, and then fail."""
         name = getattr(self._handler, "__qualname__", repr(self._handler))
         self._misuse = ValidationError(
-            f"the handler {name} uses the event loop, but has returned nothing to await: begin it "
-            "with `async def`, and call blocking code in it with `await asyncio.to_thread(...)`"
+            f"the handler {name} uses the event loop or yields, but returns nothing to await: "
+            "begin it with "
+            "`async def`, and call blocking code in it with `await asyncio.to_thread(...)`"
         )
         _logger.error("%s: stopped working after an error: %s", consumer.name, self._misuse)
         self._failure = self._failure or self._misuse

@@ -2,7 +2,7 @@
 
 import asyncio
 import pickle
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 
 import pytest
@@ -129,7 +129,8 @@ async def test_a_stale_delivery_does_not_fail_those_that_share_its_request(clien
         runs.append(ctx.json())
         ctx.outbox.kv.incr(N, ctx.json())
         if ctx.json() == 10:
-            await client.queue.ack(Q, [int(ctx.id)])
+            done = DeliveryReport(ctx.id, DeliveryOutcome.DONE)
+            await client.queue._acknowledger(Q, None).report([done])
         await together.wait()
 
     await work_until(client, handle, 101)
@@ -280,3 +281,27 @@ async def test_a_constructed_context_checks_writes():
     with pytest.raises(ValidationError):
         ctx.outbox.kv.put("", 1)
     await ctx.ack()
+
+
+async def test_a_handler_that_catches_a_refused_ack_does_not_acknowledge(client, flo_cluster):
+    async def handle(ctx):
+        if ctx.attempt == 1:
+            await other.queue.nack(Q, [ctx.id])
+            await until(lambda: held_token(ctx), 2)
+        with suppress(LeaseLostError):
+            await count_and_ack(other, ctx.message)
+
+    async def held_token(ctx):
+        return ctx._delivery_handle.key.token
+
+    async with FloClient(flo_cluster.endpoints, namespace=client.namespace) as other:
+        await work_until(client, handle, 1)
+
+
+async def test_an_ack_beside_the_context_cannot_drop_its_outbox(client):
+    async def handle(ctx):
+        ctx.outbox.kv.incr(N)
+        with pytest.raises(ValidationError, match=r"use ctx\.ack"):
+            await client.queue.ack(Q, [ctx.id])
+
+    await work_until(client, handle, 1)

@@ -128,3 +128,22 @@ def test_a_context_keeps_factories_converting_constructors_and_loose_payloads():
     assert context_of('"7"').into(int) == 7
     with pytest.raises(TypeError, match="missing"):
         context_of({}).into(Order)
+
+
+def test_a_constructor_derives_attributes_from_converted_fields():
+    @dataclass
+    class Derives:
+        day: date
+
+        def __post_init__(self):
+            self.is_today = self.day == DAY
+
+    assert context_of({"day": DAY}).into(Derives).is_today
+
+
+def test_named_tuples_within_plain_json_come_back():
+    class Pair(NamedTuple):
+        x: int
+        y: int
+
+    assert Message(1, payload_of([Pair(1, 2)])).into(list[Pair])[0].y == 2

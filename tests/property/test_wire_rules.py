@@ -118,6 +118,7 @@ def varied(good):
 
 # Good and bad values for the fields of a type, a good one first.
 VALUES: dict[object, tuple[object, ...]] = {
+    tuple[tuple[int | bytes, ...], ...]: ((), ((2, b"q", 1, 1),), ((),), ((0,),) * 257),
     tuple[tuple[int, bytes], ...]: [(), ((1, b"a"),), ((0, b"a"),), ((1, bytes(257)),)],
     tuple[tuple[bytes, int], ...]: ((), ((b"k", 7),), ((b"k", -1),), ((bytes(4096), 0),)),
     tuple[tuple[bytes, bytes], ...]: HEADERS,

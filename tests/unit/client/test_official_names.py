@@ -272,7 +272,14 @@ OWN_FIELDS: dict[str, dict[str, object]] = {
     "StreamID": {"token": 0, "repeated": False},
     "StreamRecord": {"partition": 0, "lane": None},
     "StreamWorkerOptions": {"streams": (), "return_on_disconnect": False},
-    "StreamAppendOptions": {"partition": None, "partition_key": None, "dedup_key": None},
+    "StreamAppendOptions": {
+        "partition": None,
+        "partition_key": None,
+        "dedup_key": None,
+        "expected_last_id": None,
+    },
+    "StreamReadOptions": {"last": None},
+    "KVIncrOptions": {"ttl_ms": None},
     "StreamTrimOptions": {"max_bytes": None},
     "StreamGroupNackOptions": {"delay_ms": 0},
 }

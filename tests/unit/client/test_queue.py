@@ -182,7 +182,7 @@ async def test_what_no_server_takes_is_not_sent(there: Scripted) -> None:
             await queue.enqueue("mail", b"", options)
     with pytest.raises(ValueTooLargeError):
         await queue.enqueue("mail", bytes(BYTES_MAX + 1))
-    with pytest.raises(ValidationError, match="the payload is of type int: pass bytes, a str"):
+    with pytest.raises(ValidationError, match="JSON cannot hold a complex"):
         await queue.enqueue("mail", 7j)
     with pytest.raises(ValidationError, match=r"expected a list, such as \[7\]"):
         await queue.ack("mail", 7)  # type: ignore[arg-type]

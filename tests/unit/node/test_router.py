@@ -24,6 +24,7 @@ from flo.wire.messages.core import (
     KvExpire,
     KvGet,
     KvIncr,
+    KvIncrTtl,
     KvMget,
     KvPut,
     KvScan,
@@ -109,6 +110,7 @@ from flo.wire.messages.stream import (
     KeyedItem,
     StreamAlter,
     StreamAppend,
+    StreamAppendIf,
     StreamAppendKeyed,
     StreamCreate,
     StreamDelete,
@@ -117,6 +119,7 @@ from flo.wire.messages.stream import (
     StreamItem,
     StreamList,
     StreamRead,
+    StreamReadLast,
     StreamTrim,
 )
 from flo.wire.messages.usage import (
@@ -207,6 +210,9 @@ BODIES: dict[int, Body] = {
     0xF022: GroupSetRetries(NS, b"s", b"g", RetryBackoff()),
     0xF023: GroupDlqList(NS, b"s", b"g"),
     0xF024: GroupDlqRequeue(NS, b"s", b"g", ()),
+    0xF01A: KvIncrTtl(NS, b"n", 1, 9),
+    0xF028: StreamAppendIf(NS, b"s", (KeyedItem(b"e"),), None, StreamId(0, 0)),
+    0xF029: StreamReadLast(NS, b"s", StreamId(0, 0), StreamId(9, 9), None, 1),
     0xF026: StreamAppendKeyed(NS, b"s", (KeyedItem(b"e"),)),
     0xF025: GroupDlqPurge(NS, b"s", b"g"),
     0x170: QueueEnqueue(NS, b"q", b"m"),
