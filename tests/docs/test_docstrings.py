@@ -25,7 +25,7 @@ def public_functions() -> dict[str, object]:
             where = f"{package.__name__}.{name}"
             if inspect.isfunction(value):
                 found[where] = value
-            elif inspect.isclass(value) and not _is_data(value):
+            elif inspect.isclass(value) and value is not object and not _is_data(value):
                 found[where] = value
                 found |= {
                     f"{where}.{each}": method

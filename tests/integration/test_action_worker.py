@@ -57,7 +57,7 @@ async def cancelled(_ctx: ActionContext) -> None:
     ("handler", "words", "attempts"),
     [
         (lambda _: asyncio.sleep(0, bytes(2 << 20)), "2097152 bytes: at most 1048576", 1),
-        (lambda _: asyncio.sleep(0, {"a": {1}}), "cannot be stored as JSON", 1),
+        (lambda _: asyncio.sleep(0, {"a": 1j}), "cannot be stored as JSON", 1),
         (lambda _: asyncio.Event().wait(), "longer than 0.5 s", 1),
         (lambda _: b"", "async def", 1),
         (cancelled, "was cancelled", 2),
