@@ -103,7 +103,9 @@ class Attempts:
                 await self._wait()
             await reads.fetch(keys)
 
-        txn = SerializableTransaction(self._caller, self._namespace, self._routing, reads, fetch)
+        txn = SerializableTransaction(
+            self._caller, self._namespace, self._partition, reads, fetch, routing=self._routing
+        )
         self._txn = txn
         if self._conflicts:
             await self._wait()

@@ -1138,7 +1138,9 @@ class KVOperations:
                 f"there is no transaction {txn_id}", reason=Reason.NO_SUCH_TRANSACTION, ran=Ran.NO
             )
         opened = KVBeginResult(txn_id, 0)
-        return Transaction(self._caller, self._default_namespace, partition, opened)
+        return Transaction(
+            self._caller, self._default_namespace, partition, opened, is_resumed=True
+        )
 
     def _batch_writer(self, timeout_ms: Duration | None, keywords: PlainPutKeywords) -> BatchWriter:
         options = merged(None, PutOptions, keywords) if keywords else None

@@ -64,14 +64,16 @@ class SerializableTransaction:
         self,
         caller: Callable[[], RpcCaller],
         namespace: bytes,
-        routing: TxnRouting,
+        partition: int,
         reads: ReadSet,
         fetch: Callable[[Sequence[bytes]], Awaitable[None]],
+        *,
+        routing: TxnRouting | None = None,
     ) -> None:
         self._caller = caller
         self._namespace = namespace
-        self._routing = routing
-        self._partition = routing.partition
+        self._routing = routing or TxnRouting(caller, namespace, partition, b"")
+        self._partition = partition
         self._reads = reads
         self._fetch = fetch
         self._changes: dict[bytes, list[_Change]] = {}

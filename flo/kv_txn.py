@@ -72,6 +72,7 @@ class Transaction:
         partition: int,
         begun: KVBeginResult,
         *,
+        is_resumed: bool = False,
         routing_key: bytes = b"",
     ) -> None:
         self._caller = caller
@@ -79,7 +80,7 @@ class Transaction:
         self._partition = partition
         self._id = begun.txn_id
         self._pinned_hash = begun.pinned_hash
-        self._is_resumed = self._is_id_known = not routing_key
+        self._is_resumed = self._is_id_known = is_resumed
         self._routing = TxnRouting(caller, namespace, partition, routing_key)
         self._claim: OutboxClaim | None = None
         self._ended = False
