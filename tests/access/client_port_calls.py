@@ -156,7 +156,16 @@ def administration(call):
     call("PUT /v1/access", {"required": True})
     for path in ("cluster", "namespaces", "rates", "access", "keys", "audit"):
         call(f"GET /v1/{path}")
-    for path in ("", "health", "ready", "metrics", "openapi.json", "docs", "console/{key}"):
+    for path in (
+        "",
+        "health",
+        "ready",
+        "serving",
+        "metrics",
+        "openapi.json",
+        "docs",
+        "console/{key}",
+    ):
         call(f"GET /{path}")
     call("DELETE /v1/keys/{name}")
 

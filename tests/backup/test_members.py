@@ -12,6 +12,7 @@ from cluster.control import changes, local_replicas
 from cluster.control.data_directory import read_founding
 from cluster.membership.registry import MembershipChangeResult, MembershipEdit
 from cluster.partition.status import ReplicaStatus, StopCause
+from cluster.raft.configuration import RENEWED_BITS
 from cluster.storage.sealed_files import read_sealed, write_sealed
 from cluster.testing import HOST, HeldPorts
 from flo._backup.files import BackupError
@@ -114,7 +115,7 @@ def test_a_replica_that_no_configuration_names_is_an_unfinished_copy(changed, tm
     folder, holders = changed
     source = shutil.copytree(folder / f"node-{holders[0]}", tmp_path / "copying")
     held = read_sealed(source / local_replicas.FILE)
-    held["numbers"]["0"] += 2
+    held["numbers"]["0"] += 1 << RENEWED_BITS
     write_sealed(source / local_replicas.FILE, held, os.fsync)
     other = folder / f"node-{holders[1]}"
     said = refusal(source, other, "--data-dir", tmp_path / "new")

@@ -101,7 +101,9 @@ async def test_a_process_on_an_old_copy_repairs_itself(cluster: TypedCluster) ->
         shutil.rmtree(folder)
         copy.rename(folder)
         cluster.start(3)
-        await cluster.says(3, "the data directory is an old copy", "has restarted without")
+        await cluster.says(
+            3, "the data directory is an old copy", "It keeps its data", "has restarted"
+        )
         await _repaired(cluster, 3)
         await ledger.check()
         cluster.stop(3)

@@ -148,7 +148,7 @@ async def _run(cluster, case, is_at_reserve):
     await cluster.led()
     async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
         backlog = Backlog(client)
-        for _ in range(1000):
+        for _ in range(1020):
             assert await backlog.add()
         await cluster.level()
         writer = asyncio.create_task(backlog.churn())

@@ -128,13 +128,14 @@ class TestWaiting:
     def test_dequeue_woken_for_nothing_keeps_its_place(
         self, cluster: SmallCluster, node: int
     ) -> None:
-        """The first takes both messages, so the second is woken for nothing."""
-        greedy, second, third = wait(cluster, node, count=5), wait(cluster, node), wait(cluster)
-        cluster.run(QueueEnqueueBatch(NS, Q, (QueueItem(b"0"), QueueItem(b"1"))))
-        assert taken(greedy.answer) == [b"0", b"1"]
+        first, second = wait(cluster, node), wait(cluster)
+        passing = QueueEnqueueBatch(NS, Q, (QueueItem(b"0"),)), QueueDequeue(NS, Q)
+        _, quicker = map(cluster.start, passing)
+        cluster.settle()
+        assert taken(quicker.answer) == [b"0"]
         enqueue(cluster, b"2")
-        assert taken(second.answer) == [b"2"]
-        assert not third.given
+        assert taken(first.answer) == [b"2"]
+        assert not second.given
 
     def test_only_as_many_dequeues_run_as_there_are_messages(
         self, cluster: SmallCluster, node: int

@@ -197,7 +197,7 @@ def test_scripts_that_rest_do_not_disturb_each_other(monkeypatch):
 
     def count(step):
         script = f"local n = 0 for _ = 1, 2000 do n = n + {step} pcall(error) end return n"
-        replies[step] = decode_reply(run(script, rest=rest))
+        replies[step] = decode_reply(run(script, seconds=30, rest=rest))
 
     running = {step: greenlet(count) for step in (1, 2, 3)}
     while len(replies) < 3:
