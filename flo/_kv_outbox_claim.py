@@ -6,8 +6,10 @@ import logging
 from collections.abc import Callable
 from concurrent.futures import Future, wait
 from secrets import randbits
+from threading import get_ident
 
 from flo._rpc.caller import RpcCaller, timeout_s
+from flo._rpc.loop_guard import may_block
 from flo.exceptions import FloError, NoSuchTransactionError, ServerError
 from flo.wire.messages.run import TxnClaimOutbox
 from flo.wire.status import Ran, Reason
@@ -35,7 +37,7 @@ class OutboxClaim:
         sent = asyncio.run_coroutine_threadsafe(self.confirm(), opened.home.loop)
         _pending[sent] = txn
         sent.add_done_callback(self._note_end)
-        if asyncio._get_running_loop() is None and opened.home.loop.is_running():
+        if may_block() and get_ident() != opened.home.thread and opened.home.loop.is_running():
             wait([sent], timeout_s(opened.timeout_ms))
 
     async def confirm(self) -> None:

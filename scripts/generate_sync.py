@@ -67,6 +67,15 @@ WRITTEN = (
 RUN_BY = {"connect": "open", "reconnect": "open", "close": "close"}
 """Methods that begin or end the client's thread, and what of the runner runs them."""
 
+DIRECT = {
+    "FloClient": "start",
+    "KVOperations": """counter delete exists expire get history incr json_del json_get json_set mget
+        persist put scan touch ttl""",
+    "QueueOperations": "ack enqueue info nack peek touch",
+    "StreamOperations": "append group_ack group_nack group_touch info read",
+}
+"""Methods that begin in the caller's thread. `Runner.direct` says what they may do."""
+
 ITERATE_BY = {"consume": "iterate_work"}
 """Iterators that SIGTERM ends in good order, and what of the runner does that."""
 
@@ -120,13 +129,14 @@ REWRITES = (
 DOCSTRINGS = {
     "FloClient": """A client of one cluster, for programs without an event loop.
 
-One client serves a whole program: any number of threads may call it at once, over one
-connection per node. It finds the leaders, reconnects, and retries calls within their timeout; a
-retried write still runs exactly once.
+One client serves a whole program: any number of threads may call it at once, over a few
+connections per node. It finds the leaders, reconnects, and retries calls within their timeout;
+a retried write still runs exactly once.
 
 From `connect` to `close`, a separate thread holds its connections. Ctrl-C ends the waiting
 call, and leaves the client usable. In a thread that runs an event loop, calls raise
-WrongLoopError. In a forked process, the first call opens connections for that process.
+WrongLoopError, except in a notebook's cell. In a forked process, the first call opens
+connections for that process.
 
 Example:
     with FloClient("localhost:9000,localhost:9001") as client:
@@ -360,6 +370,8 @@ class _Twin:
         call = f"self._wrapped.{method.name}{given}"
         if _items(method) is not None:
             call = f"self._runner.{ITERATE_BY.get(method.name, 'iterate')}({call})"
+        elif method.name in DIRECT.get(self.row.name, "").split():
+            call = f"self._runner.direct({call})"
         elif isinstance(method, ast.AsyncFunctionDef):
             call = f"self._runner.{RUN_BY.get(method.name, 'run')}({call})"
         elif not decorators and method.name not in ANY_THREAD:

@@ -3,9 +3,11 @@
 import asyncio
 import json
 import os
+import socket
 import weakref
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
 from threading import Lock
 from typing import Any
@@ -75,10 +77,15 @@ class DirectoryConnector:
         until = clock() + 0.75 * CONNECT_TIMEOUT_S
         while clock() < until:
             with suppress(FileNotFoundError, ConnectionRefusedError, BlockingIOError):
-                connected = connect_private(self._directory / FOLDER / CLIENTS_SOCKET)
-                return await connect_socket(connected, endpoint, on_lost)
+                connection = await connect_socket(await _dial(self._directory), endpoint, on_lost)
+                connection.dial = partial(_dial, self._directory)
+                return connection
             await asyncio.sleep(_POLL_S)
         raise OSError("it is closed" if self._opener is None else self._opener.problem)
+
+
+async def _dial(directory: Path) -> socket.socket:
+    return connect_private(directory / FOLDER / CLIENTS_SOCKET)
 
 
 def _resolved(directory: object) -> Path:

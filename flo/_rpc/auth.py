@@ -3,7 +3,7 @@
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from flo._rpc.connection import TcpConnector
+from flo._rpc.connection import Connection, TcpConnector
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.transport import Channel, ChannelLost, Connector, LostCallback, Reply
 from flo._util.api_keys import ROOT_PREFIX, RootKey
@@ -49,6 +49,8 @@ class ApiKeyConnector:
         except BaseException:
             channel.close("the API key was not accepted")
             raise
+        if isinstance(channel, Connection):
+            channel.auth = auth
         return channel
 
 

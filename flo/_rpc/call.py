@@ -138,9 +138,9 @@ class Call:
 
     def leave(self) -> None:
         """Gives up the sequence number, so that the session's floor may rise."""
-        if self.session is not None:
-            self.session.end(self.sequence[0])
-            self.session = None
+        session, self.session = self.session, None
+        if session is not None:
+            session.end(self.sequence[0])
 
     def start_over(self) -> None:
         """Call it after an attempt that has only prepared a blocking take. That try does not

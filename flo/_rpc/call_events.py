@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Coroutine
+from time import monotonic
 from typing import Literal
 
 from flo._rpc.call import Call
@@ -18,13 +19,14 @@ class CallReporter:
     def __init__(self, reporter: EventReporter, tracer: CallTracer | None) -> None:
         self._reporter = reporter
         self.tracer = tracer
-        self._loop = asyncio.get_running_loop()
+        # Without an observer, calls may run in other threads than that of the loop.
+        self._clock = monotonic if reporter.observer is None else asyncio.get_running_loop().time
 
     async def watch(self, call: Call, work: Coroutine[None, None, Result]) -> Result:
         """Returns or raises the outcome of `work`."""
         tracer = None if untraced.get() else self.tracer
         span = None if tracer is None else tracer.start(call.operation, call.namespace)
-        began = self._loop.time()
+        began = self._clock()
         error: BaseException | None = None
         try:
             return await work
@@ -32,7 +34,7 @@ class CallReporter:
             error = None if _is_answer(call, raised) else raised
             raise
         finally:
-            duration_ms = (self._loop.time() - began) * 1000
+            duration_ms = (self._clock() - began) * 1000
             event = CallFinished(
                 call.operation,
                 call.namespace,

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import partial
 from threading import get_ident
-from time import time_ns
+from time import monotonic, time_ns
 from typing import Final, TypeVar, cast
 
 from flo._rpc import errors as failures
@@ -17,7 +17,7 @@ from flo._rpc.deadlines import DeadlineTimer
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.handler_scope import is_in_handler
 from flo._rpc.held_leases import LeaseHolderRegistry
-from flo._rpc.loop_guard import EventLoopGuard
+from flo._rpc.loop_guard import EventLoopGuard, may_block
 from flo._rpc.merged_reads import MergedReads
 from flo._rpc.observer import CallRetried, EventReporter
 from flo._rpc.router import Router
@@ -102,6 +102,8 @@ class RpcCaller:
         self.interruptions = 0
         self.wall_ms: Callable[[], int] = lambda: time_ns() // 1_000_000
         """The time that functions see; an embedded node sets its own clock here."""
+        self.run_direct: Callable[[Call], Coroutine[None, None, Result]] | None = None
+        """Of a blocking client: runs the calls that are made outside of the loop's thread."""
         self._loop = self.home.loop
         self._deadlines: DeadlineTimer[Call] = DeadlineTimer(self._loop)
         self.sessions = PartitionSessions(self._open_session)
@@ -164,17 +166,20 @@ class RpcCaller:
 
         Raises FloError for every outcome but success.
         """
-        if get_ident() != self.home.thread or not self._loop.is_running():
-            self.home.check()
+        if get_ident() == self.home.thread and self._loop.is_running():
+            now, direct = self._loop.time(), None
+        else:
+            now, direct = monotonic(), self.run_direct
+            if direct is None or not may_block():
+                self.home.check()
         wait_s = wait_ms / 1000
         budget_s = wait_s + (self._timeout_s if timeout_ms is None else timeout_s(timeout_ms))
-        call = Call(body, partition, self._loop.time() + budget_s, budget_s, self._scope)
+        call = Call(body, partition, now + budget_s, budget_s, self._scope)
         call.is_write, call.wait_s = is_write, wait_s
         # An option may be None where it is a switch.
         call.stale, call.returns, call.expires = bool(stale), returns, expires
-        if self._watch is None:
-            return self._run(call)
-        return self._watch.watch(call, self._run(call))
+        work = self.run(call) if direct is None else direct(call)
+        return work if self._watch is None else self._watch.watch(call, work)
 
     async def commit(self, body: Body, partition: int, copies: CommitRetryState) -> Result:
         """Like `call`, for a write that runs once in any session, and that the program may repeat
@@ -186,7 +191,7 @@ class RpcCaller:
         call.may_have_run = copies.may_have_run
         is_unknown = False
         try:
-            work = self._run(call)
+            work = self.run(call)
             return await (work if self._watch is None else self._watch.watch(call, work))
         except BaseException as error:
             has_not_run = isinstance(error, FloError) and error.outcome == "not_applied"
@@ -213,7 +218,7 @@ class RpcCaller:
     async def partition_table(self, timeout_ms: Duration | None = None) -> PartitionTable:
         """Fetches the partition table from any node, without notifying `watch`. Raises FloError."""
         call = self._plain_call(PartitionTableRequest(), timeout_ms)
-        return cast(PartitionTable, await self._run(call))
+        return cast(PartitionTable, await self.run(call))
 
     def _plain_call(self, body: Body, timeout_ms: Duration | None) -> Call:
         """A read without a partition."""
@@ -246,7 +251,23 @@ class RpcCaller:
                 return cast(SessionOpened, reply).session
             await self._recover(call, reply)
 
-    async def _run(self, call: Call) -> Result:
+    async def resume(self, call: Call, reply: Reply | None) -> Result:
+        """Continues a call after an attempt on a direct socket; None if it has made none."""
+        if isinstance(reply, _FAILED):
+            await self._recover(call, reply)
+        elif reply is not None:
+            return reply
+        return await self.run(call)
+
+    async def await_reply(self, call: Call, reply: "asyncio.Future[Reply]") -> Reply:
+        """Waits as if the request had been sent on `call.channel`: it can expire, or be moved."""
+        waiting = self._deadlines.add(reply, call.deadline, call)
+        try:
+            return await reply
+        finally:
+            del waiting[reply]
+
+    async def run(self, call: Call) -> Result:
         if not self.slots.take():
             await self._wait_for_slot(call)
         try:
@@ -499,6 +520,12 @@ class RpcCaller:
                 await self.slots.wait()
         except TimeoutError:
             raise failures.slots_error(call, self._in_flight_max) from None
+
+
+async def move_to_loop() -> None:
+    """Suspends a method that a blocking caller has started; the client's event loop resumes it.
+    Raises NotConnectedError if that has ended."""
+    await asyncio.sleep(0)
 
 
 def _may_block_elsewhere(call: Call) -> bool:

@@ -8,7 +8,12 @@ from flo._rpc.endpoints import Endpoint
 from flo._rpc.tls import USE_TLS, handshake_error, silent_end_advice
 from flo._rpc.transport import CallMoved, Channel, ChannelLost, DeadlineExpired, LostCallback, Reply
 from flo._util.forks import forget, keep_from_children
-from flo._util.happy_eyeballs import create_connection, own_addresses, stays_on_machine
+from flo._util.happy_eyeballs import (
+    connect_address,
+    create_connection,
+    own_addresses,
+    stays_on_machine,
+)
 from flo._util.keepalive import keep_alive
 from flo.exceptions import (
     FloError,
@@ -32,7 +37,7 @@ from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
     from ssl import SSLContext
 
 # Higher than a client's in-flight limit: requests of cancelled calls stay here until they are
@@ -110,12 +115,20 @@ class TcpConnector:
         if self._is_local and not stays_on_machine(transport):
             connection.close("the remote address is not on this machine")
             raise OSError(_NOT_OWN)
+        if not self._is_local:
+            connection.dial = partial(self._dial, connection.peer, endpoint.host)
         return connection
+
+    async def _dial(self, peer: Endpoint, name: str) -> "socket.socket":
+        connected = await connect_address(*peer)
+        if self._tls is None:
+            return connected
+        return self._tls.wrap_socket(connected, server_hostname=name, do_handshake_on_connect=False)
 
 
 async def connect_socket(
     connected: "socket.socket", endpoint: Endpoint, on_lost: LostCallback
-) -> Channel:
+) -> "Connection":
     """The channel of a connected Unix socket, which it takes over. Raises OSError."""
     codec = ClientConnection(max_frame_bytes=_ANSWER_BYTES_MAX, max_outstanding=UNANSWERED_MAX + 1)
     try:
@@ -139,6 +152,10 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
     def __init__(self, endpoint: Endpoint, codec: ClientConnection, on_lost: LostCallback) -> None:
         self._endpoint = endpoint
         self._peer = endpoint
+        self.dial: Callable[[], Awaitable[socket.socket]] | None = None
+        """Opens another socket to the same address, up to its TLS handshake. Raises OSError."""
+        self.auth: Body | None = None
+        """The request with the API key that the node has accepted."""
         self._codec = codec
         self._on_lost = on_lost
         self._loop = asyncio.get_running_loop()

@@ -142,9 +142,10 @@ def slots_error(call: Call, in_flight_max: int) -> FloError:
     """The exception for a call that was queued until its timeout."""
     return OverloadedError(
         f"{call}: {in_flight_max} calls of this client were in flight for the whole "
-        f"{call.budget_s * 1000:g} ms: reduce concurrency, or raise in_flight_max",
+        f"{call.budget_s * 1000:g} ms: reduce concurrency, or raise in_flight_max{_advice(call)}",
         reason=Reason.TOO_MANY_PROPOSALS,
         ran=Ran.NO,
+        outcome=call.outcome,
     )
 
 

@@ -33,6 +33,9 @@ class LeaseHolderRegistry:
     def __init__(self) -> None:
         self._holders: set[LeaseHolder] = set()
 
+    def __len__(self) -> int:
+        return len(self._holders)
+
     def add(self, holder: LeaseHolder) -> None:
         self._holders.add(holder)
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from flo._rpc.call_events import CallReporter
 from flo._rpc.caller import RpcCaller, timeout_s
 from flo._rpc.connection import Connection
+from flo._rpc.direct_calls import DirectCaller
 from flo._rpc.discovery import NodeDiscovery
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.failover import FailoverMonitor
@@ -43,6 +44,7 @@ class ClusterConnectionSettings:
     """Whether it connects to the `endpoints` alone."""
     cluster_identity: str | None = None
     recovers_takes: bool = False
+    has_direct_calls: bool = False
 
 
 class ClusterConnection:
@@ -83,6 +85,9 @@ class ClusterConnection:
             spawn=self._spawn,
             recovers_takes=settings.recovers_takes,
         )
+        self._direct = DirectCaller(self.caller, self._router, self._connector, self._tasks)
+        if settings.has_direct_calls:
+            self.caller.run_direct = self._direct.run
 
     @property
     def gone(self) -> bool:
@@ -147,7 +152,7 @@ class ClusterConnection:
             nodes=self.pool.health(self.caller.home.loop.time()),
             partitions=self._router.partition_count,
             leaders_known=self._router.leaders_known,
-            calls_in_flight=self._settings.in_flight_max - slots.free,
+            calls_in_flight=self._settings.in_flight_max - slots.free + self._direct.in_flight,
             calls_waiting=slots.waiting,
             cluster_identity=self._connector.identity or None,
         )

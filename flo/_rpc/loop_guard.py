@@ -4,7 +4,7 @@ import asyncio
 from threading import get_ident
 from weakref import WeakSet
 
-from flo._util.system import after_fork
+from flo._util.system import after_fork, notice_fork
 from flo.exceptions import WrongLoopError
 
 
@@ -16,6 +16,7 @@ class EventLoopGuard:
     """
 
     def __init__(self) -> None:
+        notice_fork()
         self.loop = asyncio.get_running_loop()
         # Set to 0 after a fork, which no thread has as its id, so one comparison detects both
         # errors.
@@ -25,10 +26,12 @@ class EventLoopGuard:
     @property
     def gone(self) -> bool:
         """Whether the client can no longer be used or closed."""
+        notice_fork()
         return not self.thread or self.loop.is_closed()
 
     def check(self) -> None:
         """Raises WrongLoopError in another loop, thread or process."""
+        notice_fork()
         if not self.thread:
             raise WrongLoopError(
                 "this process was forked after the client was opened, and shares its connections "
@@ -45,6 +48,18 @@ class EventLoopGuard:
                 "asyncio.run: create and open a client in this loop, or keep one loop for the "
                 "whole program"
             )
+
+
+def may_block() -> bool:
+    """True without a running event loop, and in a notebook's cell, where blocking code is usual.
+    Other tasks of a notebook, such as those of a server, may not block."""
+    loop = asyncio._get_running_loop()  # The public function would raise in each call.
+    if loop is None:
+        return True
+    task = asyncio.current_task(loop)
+    frame = getattr(task and task.get_coro(), "cr_frame", None)
+    module: str = "" if frame is None else frame.f_globals.get("__name__", "")
+    return module.startswith(("ipykernel.", "IPython."))
 
 
 _owning_loops: WeakSet[EventLoopGuard] = WeakSet()

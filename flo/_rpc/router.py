@@ -76,6 +76,15 @@ class Router:
             channel = self._chosen[partition] = self._choose(partition)
         return channel
 
+    def chosen(self, partition: int | None) -> Channel | None:
+        """For any thread: like `channel`, but None if a partition's choice is yet to be made."""
+        self._used, chosen = True, self._chosen
+        if partition is None:
+            self._turn += 1
+            preferred = self.preferred()
+            return preferred[self._turn % len(preferred)] if preferred else None
+        return chosen[partition] if partition < len(chosen) else None
+
     def other_channel(self, partition: int | None, avoid: Channel | None) -> Channel | None:
         """The channel for a retry: not the one just tried, if there is a choice."""
         channel = self.channel(partition)

@@ -7,6 +7,7 @@ result, and one below the floor never runs.
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from itertools import count
 from time import monotonic
 
 # Limit on the results that replicas keep for one session. Beyond it a new session is opened, as one
@@ -18,34 +19,32 @@ _EXCLUSIVE_S = 240.0
 
 
 class Session:
-    """One session of one partition."""
+    """One session of one partition. Threads share it without a lock: only the one that has ended
+    the floor's write, or has removed it from `_ended`, raises the floor."""
 
-    __slots__ = ("_ended", "floor", "next_sequence", "session_id")
+    __slots__ = ("_ended", "_sequences", "floor", "latest", "session_id")
 
     def __init__(self, session_id: int) -> None:
         self.session_id = session_id
         self.floor = 1
-        self.next_sequence = 1
-        self._ended: set[int] = set()
+        self.latest = 0
+        self._sequences = count(1)
+        self._ended: dict[int, bool] = {}
 
     def begin(self) -> int:
         """Returns the sequence number of a new write; it is unanswered until `end`."""
-        sequence = self.next_sequence
-        self.next_sequence = sequence + 1
+        sequence = self.latest = next(self._sequences)
         return sequence
 
     def end(self, sequence: int) -> None:
         """Marks a write as finished, whatever its outcome."""
-        floor = self.floor
-        if sequence != floor:
-            self._ended.add(sequence)
-            return
-        floor += 1
         ended = self._ended
-        while floor in ended:
-            ended.remove(floor)
-            floor += 1
-        self.floor = floor
+        if sequence == self.floor:
+            self.floor = sequence + 1
+        else:
+            ended[sequence] = True
+        while ended and ended.pop(floor := self.floor, False):
+            self.floor = floor + 1
 
 
 class PartitionSessions:
@@ -67,7 +66,7 @@ class PartitionSessions:
         """The current session, unless there is none, or its oldest unanswered call holds too many
         results."""
         session = self._current.get(partition)
-        if session is None or session.next_sequence - session.floor >= WINDOW_MAX:
+        if session is None or session.latest + 1 - session.floor >= WINDOW_MAX:
             return None
         return session
 
@@ -104,7 +103,7 @@ class PartitionSessions:
     def discard(self, partition: int, session: Session) -> None:
         """Removes a session that the cluster does not know (any more)."""
         if self._current.get(partition) is session:
-            del self._current[partition]
+            self._current.pop(partition, None)
         self._exclusive.pop(session, None)
 
     def discard_all(self) -> None:

@@ -11,13 +11,14 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 
-from flo._util.system import after_fork
+from flo._util.system import after_fork, notice_fork
 
 _own: dict[int, os.stat_result] = {}
 
 
 def keep_from_children(descriptor: int) -> None:
     """Later children get /dev/null in place of this open file."""
+    notice_fork()
     with suppress(OSError):  # On Windows a socket is no file, and nothing forks.
         _own[descriptor] = os.fstat(descriptor)
 

@@ -41,6 +41,12 @@ async def create_connection(
     return made
 
 
+async def connect_address(address: str, port: int) -> socket.socket:
+    """A non-blocking socket that is connected to an IP address. Raises OSError."""
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    return await _connect((family, socket.SOCK_STREAM, 0, "", (address, port)))
+
+
 def own_addresses(host: str) -> list[str]:
     """Those of the name's addresses that this machine has; sends nothing to them. Blocks."""
     try:

@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from pathlib import Path
-from threading import Thread, get_ident
+from threading import RLock, Thread, get_ident
 
 try:
     import fcntl
@@ -178,9 +178,30 @@ def resident_or_peak_bytes() -> int | None:
 
 
 def after_fork(callback: Callable[[], None]) -> None:
-    """Calls `callback` in every forked child, if the system can fork."""
-    if hasattr(os, "register_at_fork"):
-        os.register_at_fork(after_in_child=callback)
+    """Calls `callback` in every forked child. If Python was not told of the fork, as by uWSGI, that
+    happens at the child's first `notice_fork`."""
+    notice_fork()
+    _after_fork.append(callback)
+
+
+def notice_fork() -> None:
+    """Call it before using or adding to anything that a callback of `after_fork` resets."""
+    if (pid := os.getpid()) not in _noticed:
+        with _fork_locks.setdefault(pid, RLock()):
+            if _fork_locks.keys() != {pid}:  # Not a second thread, nor a finalizer in a callback.
+                for ancestor in _fork_locks.keys() - {pid}:
+                    del _fork_locks[ancestor]
+                for callback in _after_fork:
+                    callback()
+                _noticed[0] = pid
+
+
+_after_fork: list[Callable[[], None]] = []
+_noticed = [os.getpid()]
+_fork_locks = {os.getpid(): RLock()}
+"""By process: after a fork, no thread would release the parent's."""
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=notice_fork)
 
 
 def make_forks_plain(signals: Sequence[int]) -> None:

@@ -7,9 +7,10 @@ one outcome at a time, which every server understands.
 
 from collections.abc import Callable, Iterable, Sequence
 from contextvars import ContextVar
+from threading import get_ident
 from typing import NamedTuple, TypeAlias, cast
 
-from flo._rpc.caller import RpcCaller
+from flo._rpc.caller import RpcCaller, move_to_loop
 from flo._util.delivered import Origin
 from flo._validation.stream_arguments import place_of
 from flo.argument_types import Duration
@@ -100,7 +101,11 @@ class Acknowledger:
         timeout_ms: Duration | None = None,
     ) -> None:
         """Reports one outcome of all these deliveries, for the program. Raises FloError."""
-        self.caller().kept.release(self.where, keys)
+        caller = self.caller()
+        if caller.kept:
+            if get_ident() != caller.home.thread:
+                await move_to_loop()
+            caller.kept.release(self.where, keys)
         await self._report_alike(keys, outcome, ms, timeout_ms)
 
     async def _report_alike(

@@ -12,6 +12,7 @@ from concurrent.futures import Executor
 from contextvars import ContextVar, copy_context
 from typing import Any, TypeVar, cast
 
+from flo._rpc.loop_guard import may_block
 from flo.exceptions import WrongLoopError
 
 _T = TypeVar("_T")
@@ -29,16 +30,19 @@ def in_loop() -> bool:
 
 
 def blocking(work: Coroutine[Any, Any, _T]) -> _T:
+    loop = asyncio._get_running_loop()
     try:
-        if in_loop():
+        if not may_block():
             raise WrongLoopError(
                 "a blocking call would stop the event loop of this thread: leave out `.sync`, and"
                 " await the call"
             )
+        asyncio._set_running_loop(None)  # The work must not wait for that of a notebook.
         work.send(None)
     except StopIteration as end:
         return cast(_T, end.value)
     finally:
+        asyncio._set_running_loop(loop)
         work.close()
     raise AssertionError("a coroutine was suspended without an event loop")
 

@@ -8,7 +8,7 @@ Example:
         print(client.kv.get("greeting").value)  # b'hello'
 
 It has the methods, options, results and errors of `flo.FloClient`, without `await`; import those
-from `flo`. Any number of threads may share one client: their calls are pipelined.
+from `flo`. Any number of threads may share one client.
 """
 
 from flo._worker.blocking_contexts import QueueContext, StreamContext

@@ -54,13 +54,14 @@ if TYPE_CHECKING:
 class FloClient:
     """A client of one cluster, for programs without an event loop.
 
-    One client serves a whole program: any number of threads may call it at once, over one
-    connection per node. It finds the leaders, reconnects, and retries calls within their timeout; a
-    retried write still runs exactly once.
+    One client serves a whole program: any number of threads may call it at once, over a few
+    connections per node. It finds the leaders, reconnects, and retries calls within their timeout;
+    a retried write still runs exactly once.
 
     From `connect` to `close`, a separate thread holds its connections. Ctrl-C ends the waiting
     call, and leaves the client usable. In a thread that runs an event loop, calls raise
-    WrongLoopError. In a forked process, the first call opens connections for that process.
+    WrongLoopError, except in a notebook's cell. In a forked process, the first call opens
+    connections for that process.
 
     Example:
         with FloClient("localhost:9000,localhost:9001") as client:
@@ -468,7 +469,7 @@ class FloClient:
             print(run.result())  # Hello, Ada
         """
         return Run(
-            self._runner.run(
+            self._runner.direct(
                 self._wrapped.start(
                     function,
                     value,

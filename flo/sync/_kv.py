@@ -99,7 +99,9 @@ class KVOperations:
             found = client.kv.get("user:7")
             print(found.value)  # b'Ada'
         """
-        return self._runner.run(self._wrapped.get(key, options, timeout_ms=timeout_ms, **keywords))
+        return self._runner.direct(
+            self._wrapped.get(key, options, timeout_ms=timeout_ms, **keywords)
+        )
 
     def put(
         self,
@@ -133,7 +135,7 @@ class KVOperations:
             # Only if nobody has written in between:
             client.kv.put("user:7", b"Ada L.", cas_version=stored.version)
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.put(key, value, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -162,7 +164,7 @@ class KVOperations:
         Example:
             print(client.kv.delete("user:7"))  # False
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.delete(key, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -193,7 +195,7 @@ class KVOperations:
             for entry in client.kv.mget(["user:7", "user:8"]):
                 print(entry.key, entry.value if entry.found else "is missing")
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.mget(keys, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -296,7 +298,7 @@ class KVOperations:
             if page.has_more:
                 page = client.kv.scan("user:", limit=20, cursor=page.cursor)
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.scan(prefix, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -334,7 +336,9 @@ class KVOperations:
             print((client.kv.incr("visits")).value)  # 1
             print((client.kv.incr("visits", 5)).value)  # 6
         """
-        return self._runner.run(self._wrapped.incr(key, options, timeout_ms=timeout_ms, **keywords))
+        return self._runner.direct(
+            self._wrapped.incr(key, options, timeout_ms=timeout_ms, **keywords)
+        )
 
     def counter(
         self,
@@ -362,7 +366,7 @@ class KVOperations:
             client.kv.incr("logins")
             print(client.kv.counter("logins"))  # 1
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.counter(key, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -392,7 +396,7 @@ class KVOperations:
             client.kv.put("session:9", b"token")
             client.kv.expire("session:9", 60_000)
         """
-        self._runner.run(
+        self._runner.direct(
             self._wrapped.expire(key, ttl_ms, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -423,7 +427,7 @@ class KVOperations:
             client.kv.put("session:9", b"token", ttl="1m")
             client.kv.touch("session:9", 60_000)
         """
-        self._runner.run(
+        self._runner.direct(
             self._wrapped.touch(key, ttl_ms, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -451,7 +455,7 @@ class KVOperations:
             client.kv.put("session:9", b"token", ttl="1m")
             client.kv.persist("session:9")
         """
-        self._runner.run(self._wrapped.persist(key, options, timeout_ms=timeout_ms, **keywords))
+        self._runner.direct(self._wrapped.persist(key, options, timeout_ms=timeout_ms, **keywords))
 
     def exists(
         self,
@@ -472,7 +476,7 @@ class KVOperations:
         Example:
             print(client.kv.exists("user:7"))  # False
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.exists(key, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -493,7 +497,9 @@ class KVOperations:
             client.kv.put("session:9", b"token", ttl="1m")
             print(client.kv.ttl("session:9") > 50_000)  # True
         """
-        return self._runner.run(self._wrapped.ttl(key, namespace=namespace, timeout_ms=timeout_ms))
+        return self._runner.direct(
+            self._wrapped.ttl(key, namespace=namespace, timeout_ms=timeout_ms)
+        )
 
     def delete_many(
         self,
@@ -628,7 +634,7 @@ class KVOperations:
             for entry in client.kv.history("price", limit=5):
                 print(entry.version, entry.at_ms, entry.value)
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.history(key, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -666,7 +672,7 @@ class KVOperations:
             found = client.kv.json_get("user:7", "$.tags[0]")
             print(found.value)  # new
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.json_get(key, path, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -707,7 +713,7 @@ class KVOperations:
             client.kv.json_set("user:7", "$.name", '"Ada L."')
             client.kv.json_set("user:7", "$.tags", '["new"]')
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.json_set(
                 key, path, json_value, options, timeout_ms=timeout_ms, **keywords
             )
@@ -743,7 +749,7 @@ class KVOperations:
             client.kv.json_del("user:7", "$.age")
             print((client.kv.json_get("user:7")).value)  # {'name': 'Ada'}
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.json_del(key, path, options, timeout_ms=timeout_ms, **keywords)
         )
 

@@ -91,7 +91,7 @@ class QueueOperations:
             client.queue.enqueue("mail", b"urgent", priority=0)
             client.queue.enqueue("mail", b"in a minute", delay="1m")
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.enqueue(queue, payload, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -218,7 +218,9 @@ class QueueOperations:
             taken = client.queue.dequeue("mail")
             client.queue.ack("mail", [message.seq for message in taken.messages])
         """
-        self._runner.run(self._wrapped.ack(queue, seqs, options, timeout_ms=timeout_ms, **keywords))
+        self._runner.direct(
+            self._wrapped.ack(queue, seqs, options, timeout_ms=timeout_ms, **keywords)
+        )
 
     def nack(
         self,
@@ -246,7 +248,7 @@ class QueueOperations:
             taken = client.queue.dequeue("mail")
             client.queue.nack("mail", [each.seq for each in taken.messages], delay_ms=5000)
         """
-        self._runner.run(
+        self._runner.direct(
             self._wrapped.nack(
                 queue, seqs, options, delay_ms=delay_ms, timeout_ms=timeout_ms, **keywords
             )
@@ -277,7 +279,7 @@ class QueueOperations:
             leased = [message.seq for message in taken.messages]
             client.queue.touch("mail", leased, extend="1m")
         """
-        self._runner.run(
+        self._runner.direct(
             self._wrapped.touch(queue, seqs, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -302,7 +304,7 @@ class QueueOperations:
         Example:
             print((client.queue.peek("mail")).messages)
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.peek(queue, count, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -448,7 +450,7 @@ class QueueOperations:
         Example:
             print((client.queue.info("mail")).ready)
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.info(queue, namespace=namespace, timeout_ms=timeout_ms)
         )
 

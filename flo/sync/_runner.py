@@ -2,28 +2,35 @@
 
 A blocking method hands its coroutine to the loop and waits on a lock. Calls of many threads meet
 in the loop, so they are pipelined as those of many tasks are. What a crossing costs is one wake-up
-of the loop, shared by all calls posted until it runs, and one of the caller.
+of the loop, shared by all calls posted until it runs, and one of the caller. `Runner.direct`
+avoids it.
 """
 
 import asyncio
 import os
+import select
 import signal
+import sys
 import warnings
-from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterator
 from contextlib import suppress
 from contextvars import copy_context
+from dataclasses import replace
 from functools import partial
+from inspect import CORO_SUSPENDED, getcoroutinestate
 from threading import Lock, Thread
-from typing import Generic, TypeAlias, TypeVar, cast
+from types import coroutine
+from typing import Any, Generic, TypeAlias, TypeVar, cast
 from weakref import WeakSet
 
 from flo._rpc.caller import timeout_s
 from flo._rpc.handler_scope import current_scope
+from flo._rpc.loop_guard import may_block
 from flo._util import greenlets
 from flo._util.signals import watching
-from flo._util.system import after_fork, new_forkable_loop
+from flo._util.system import after_fork, new_forkable_loop, notice_fork
 from flo._util.user_warnings import deferred_warning, warn
-from flo.client import FloClient
+from flo.client import IN_FLIGHT_MAX_DEFAULT, FloClient
 from flo.exceptions import NotConnectedError, WrongLoopError
 
 CLOSE_GRACE_S = 1.0
@@ -62,7 +69,9 @@ class Runner:
         self._lifecycle = Lock()
         self._openers = 0
         self._thread: LoopThread | None = None
+        self._has_direct_calls = client is not None and _allow_direct_calls(client)
         if client is not None:
+            notice_fork()
             _runners.add(self)
 
     def view(self) -> "Runner":
@@ -73,8 +82,30 @@ class Runner:
         """A runner for an object that belongs to the first process that uses it."""
         return PinnedRunner(self)
 
+    def direct(self, work: Work[_T]) -> _T:
+        """Like `run`, but the coroutine begins in this thread. Until it awaits `move_to_loop`, it
+        may use nothing of the event loop, and only make one call after the other."""
+        notice_fork()
+        root = self._origin or self
+        thread = root._thread
+        is_allowed = root._has_direct_calls and may_block() and not greenlets.is_patched()
+        if not (is_allowed and thread and thread.opened):
+            return self.run(work)
+        try:
+            work.send(None)
+        except StopIteration as end:
+            result: _T = end.value
+            return result
+        try:
+            return thread.run(_resumed(work))
+        except NotConnectedError as closed:
+            if getcoroutinestate(work) == CORO_SUSPENDED:
+                work.throw(closed)  # It knows whether a write was sent.
+            raise
+
     def run(self, work: Work[_T]) -> _T:
         """What the coroutine gives or raises. Raises NotConnectedError, WrongLoopError."""
+        notice_fork()
         root = self._origin or self
         thread = root._thread
         if (thread is None or not thread.opened) and root._opens_on_use:
@@ -92,6 +123,7 @@ class Runner:
 
     def call(self, function: Callable[[], _T]) -> _T:
         """What the function gives, called in the loop's thread when there is one."""
+        notice_fork()
         root = self._origin or self
         if root._thread is None:
             try:
@@ -139,6 +171,7 @@ class Runner:
     def close(self, work: Work[None]) -> None:
         """Runs what closes the client, then ends the thread. Several threads may ask for it."""
         _refuse_in_loop(work)
+        notice_fork()
         with greenlets.holding(self._lifecycle):
             self._opens_on_use = False
             thread = self._thread
@@ -157,6 +190,7 @@ class Runner:
     def _open(self, work: Work[object] | None) -> object:
         """Without `work` it opens the client for a call, unless `close` has come first."""
         _refuse_in_loop(work)
+        notice_fork()
         with greenlets.holding(self._lifecycle):
             if work is None and not self._opens_on_use:
                 return None
@@ -197,7 +231,7 @@ class Runner:
 
     def __del__(self) -> None:
         thread = self._thread
-        if thread is not None:
+        if thread is not None and thread.process == os.getpid():
             if not self._is_lazy:
                 warnings.warn(
                     "a blocking FloClient was not closed",
@@ -249,6 +283,7 @@ class LoopThread:
 
     def __init__(self) -> None:
         self.opened = False
+        self.process = os.getpid()
         self._connecting: asyncio.Task[None] | None = None
         # Guards the two below; whoever posts into an empty list wakes the loop.
         self._lock = greenlets.system_lock()
@@ -267,9 +302,14 @@ class LoopThread:
             run = partial(self._run, new_forkable_loop, started)
             self._thread = Thread(target=run, name="flo blocking client", daemon=True)
             self._thread.start()
-        _wait_for(started)
+        self._wait_for(started)
         if self._failure is not None:
             raise self._failure
+
+    @property
+    def is_running(self) -> bool:
+        """A fork and the end of the interpreter remove the thread without telling its callers."""
+        return self.process == os.getpid() and not sys.is_finalizing()
 
     async def connect(self, client: FloClient) -> None:
         """Threads that come at once share one attempt, so none waits for more than one timeout."""
@@ -284,10 +324,11 @@ class LoopThread:
         job = Job(work)
         self._post(job)
         try:
-            _wait_for(job.done)
+            self._wait_for(job.done)
         except BaseException:
             # Ctrl-C, or what else a signal handler raises.
-            self._cancel(job)
+            if self.is_running:
+                self._cancel(job)
             raise
         return job.outcome()
 
@@ -300,8 +341,19 @@ class LoopThread:
 
     def stop(self) -> None:
         """The same, and returns when the thread has ended."""
-        self.stop_soon()
-        self._thread.join()
+        if self.is_running:
+            self.stop_soon()
+            self._thread.join()
+
+    def _wait_for(self, released: Signal) -> None:
+        # Between two waits, Python handles the signals that did not interrupt one.
+        while not released.acquire(True, LOOK_UP_S):
+            if not self.is_running:
+                raise NotConnectedError(
+                    "the client's thread is gone, since the process has forked during the call or"
+                    " is exiting; a write may have been executed",
+                    outcome="unknown",
+                )
 
     def _post(self, job: "Job[_T]") -> None:
         with self._lock:
@@ -415,9 +467,24 @@ def _new_signal() -> Signal:
     return lock
 
 
-def _wait_for(released: Signal) -> None:
-    while not released.acquire(True, LOOK_UP_S):
-        continue  # Python handles here the signals that did not interrupt the wait.
+def _allow_direct_calls(client: FloClient) -> bool:
+    """Not if the event loop must see every call: for an observer, a lowered limit of calls, or a
+    connector of the program. Windows' loop cannot take over a socket."""
+    settings = client._settings
+    is_plain = settings.observer is None and settings.in_flight_max >= IN_FLIGHT_MAX_DEFAULT
+    is_allowed = is_plain and settings.recovers_takes and hasattr(select, "poll")
+    client._settings = replace(settings, has_direct_calls=is_allowed)
+    return is_allowed
+
+
+async def _resumed(work: Work[_T]) -> _T:
+    return await _rest_of(work)
+
+
+@coroutine
+def _rest_of(work: Work[_T]) -> Generator[Any, Any, _T]:
+    """`await` refuses a coroutine that has begun."""
+    return (yield from work.__await__())
 
 
 async def _call(function: Callable[[], _T]) -> _T:
@@ -432,7 +499,7 @@ async def _next(items: AsyncGenerator[_T, None]) -> tuple[_T] | None:
 
 
 def _refuse_in_loop(work: Work[object] | None) -> None:
-    if asyncio._get_running_loop() is None:  # The public function would raise in each call.
+    if may_block():
         return
     if work is not None:
         work.close()

@@ -104,7 +104,7 @@ class StreamOperations:
             appended = client.stream.append("events", b"{}", headers={"type": "created"})
             print(appended.id)
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.append(stream, payload, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -173,7 +173,7 @@ class StreamOperations:
             if page.records:
                 client.stream.read("events", start=page.records[-1].id.next())
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.read(stream, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -222,7 +222,7 @@ class StreamOperations:
         Example:
             print((client.stream.info("events")).count)
         """
-        return self._runner.run(
+        return self._runner.direct(
             self._wrapped.info(stream, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -404,7 +404,7 @@ class StreamOperations:
             done = [record.id for record in taken.records]
             client.stream.group_ack("events", "billing", done)
         """
-        self._runner.run(
+        self._runner.direct(
             self._wrapped.group_ack(stream, group, ids, options, timeout_ms=timeout_ms, **keywords)
         )
 
@@ -438,7 +438,7 @@ class StreamOperations:
             failed = [record.id for record in taken.records]
             client.stream.group_nack("events", "billing", failed, delay_ms=5000)
         """
-        self._runner.run(
+        self._runner.direct(
             self._wrapped.group_nack(
                 stream, group, ids, options, delay_ms=delay_ms, timeout_ms=timeout_ms, **keywords
             )
@@ -472,7 +472,7 @@ class StreamOperations:
             slow = [record.id for record in taken.records]
             client.stream.group_touch("events", "billing", slow)
         """
-        self._runner.run(
+        self._runner.direct(
             self._wrapped.group_touch(
                 stream, group, ids, options, timeout_ms=timeout_ms, **keywords
             )
