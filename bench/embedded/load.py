@@ -6,14 +6,14 @@ from time import perf_counter
 
 IN_FLIGHT = 64
 VALUE = bytes(128)
-_KEYS = [f"key-{number}" for number in range(1000)]
+KEYS = [f"key-{number}" for number in range(1000)]
 
 
 class Stopwatch:
     """Hands out keys for `seconds`."""
 
     def __init__(self, seconds: float) -> None:
-        self._keys = cycle(_KEYS)
+        self._keys = cycle(KEYS)
         self._count = 0
         self._began = perf_counter()
         self._until = self._began + seconds

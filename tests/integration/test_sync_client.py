@@ -27,6 +27,7 @@ from flo import (
     ScanOptions,
     WrongLoopError,
 )
+from flo.jobs._calling import blocking, in_loop
 from flo.sync import FloClient
 from tests.support.stable_clusters import StableEmbeddedCluster
 
@@ -436,3 +437,65 @@ print("done")
 def test_a_program_ends_though_its_client_is_open_and_busy(endpoints: str) -> None:
     program = "import warnings; warnings.simplefilter('ignore', ResourceWarning)\n" + _EXIT
     assert run_program(program, endpoints) == "done\n"
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("fork", ["os.fork", "ctypes.PyDLL(None).fork"])
+def test_a_child_has_its_own_sockets_also_without_pythons_fork_hooks(node, fork):
+    program = f"""
+        import ctypes, os, sys, threading, warnings
+        from flo.sync import FloClient
+
+        warnings.simplefilter("ignore", DeprecationWarning)
+        client = FloClient(sys.argv[1], timeout_ms="50s").connect()
+        count = lambda: print([client.kv.incr({fork!r}).value for _ in range(30)][-1], flush=True)
+        count()
+        # Python itself needs its hooks if another thread waits for the interpreter's lock.
+        parked, forked = os.pipe(), threading.Event()
+        park = lambda: ctypes.PyDLL(None).write(parked[1], b"1", 1) and forked.wait()
+        sys.setswitchinterval(60)
+        client._runner._thread._loop.call_soon_threadsafe(park)
+        os.read(parked[0], 1)
+        if not {fork}():
+            count()
+            client.close()
+            os._exit(0)
+        forked.set()
+        os.wait()
+        count()
+        client.close()
+    """
+    assert run_program(dedent(program), node).split() == ["30", "60", "90"]
+
+
+@pytest.mark.extended
+def test_a_call_at_the_end_of_the_interpreter_does_not_hang(node):
+    program = """
+        import os, sys, warnings
+        from flo.sync import FloClient
+
+        class Late:
+            def __del__(self, ping=FloClient(sys.argv[1]).connect().ping, write=os.write):
+                try:
+                    ping()
+                except Exception as error:
+                    write(1, type(error).__name__.encode())
+
+        warnings.simplefilter("ignore")
+        late = Late()
+    """
+    assert run_program(dedent(program), node) == "NotConnectedError"
+
+
+async def test_the_cell_of_a_notebook_may_block(endpoints):
+    kernel = {"__name__": "ipykernel.kernelbase"}
+    exec("async def dispatch(cell): return cell()", kernel)
+
+    def cell():
+        with FloClient(endpoints, namespace="notebook") as client:
+            return client.kv.incr("n").value, blocking(asyncio_is_hidden())
+
+    async def asyncio_is_hidden():
+        return not in_loop()
+
+    assert await asyncio.create_task(kernel["dispatch"](cell)) == (1, True)

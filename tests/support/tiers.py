@@ -81,7 +81,7 @@ NIGHTLY = {
         examples export export_members export_runs export_types gevent large_redis lock_faults
         machines many_tasks moved_nodes other_systems overload own_modules processes pytest_plugin
         queue_faults repair repair_command resp_blocking snapshots thin_disk torn_states type_errors
-        unwritable_output up work_goes_on""",
+        python_hosts unwritable_output up work_goes_on""",
     "integration/cli": """export import import_redis kv_documents kv_waits kv_watch namespaces
         run_filters runs stream stream_group values_and_names worker_observability
         worker_processes""",
