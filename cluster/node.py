@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 from random import SystemRandom
+from threading import Barrier
 from typing import TYPE_CHECKING
 
 from cluster.assembly.bootstrap import founding_options, join, settled
@@ -74,6 +75,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.node")
 
+_DISK_THREADS = 2
 _HAND_OVER_S = 2.0
 
 
@@ -172,6 +174,24 @@ class NodeCore:
         self._schedule_tick()
         for partition in self._parts.groups.values():
             self._parts.turns.request(partition)
+
+    async def quiesce(self, is_closed: "Callable[[], bool]", wait_s: float) -> None:
+        """Finishes or defers the background work that creates and deletes files, so that the
+        directory can be deleted while `is_closed`. The node continues to serve."""
+        parts = self._parts
+        parts.checkpointing.defers_first = is_closed
+        with suppress(TimeoutError):
+            async with asyncio.timeout(wait_s):
+                while is_closed() and not (self._failed or self._is_stopping):
+                    # The identity is the last file of a first start.
+                    is_starting = self._data.is_new and not self._identity.identity()
+                    if not is_starting and parts.compaction.is_finished():
+                        # When all threads have met, their earlier jobs are done.
+                        meet, disk = Barrier(_DISK_THREADS).wait, self._executors[0]
+                        jobs = [disk.submit(meet) for _ in range(_DISK_THREADS)]
+                        await asyncio.wait([asyncio.wrap_future(each) for each in jobs])
+                        return
+                    await asyncio.sleep(TICK_S)
 
     async def hand_over(self) -> None:
         """Transfers leadership to other nodes where possible; requests are served meanwhile."""
@@ -370,7 +390,7 @@ class NodeCore:
 
     def _new_devices(self) -> NodeEnvironment:
         self._executors = (
-            ThreadPoolExecutor(max_workers=2, thread_name_prefix="flo-disk"),
+            ThreadPoolExecutor(max_workers=_DISK_THREADS, thread_name_prefix="flo-disk"),
             ThreadPoolExecutor(max_workers=1, thread_name_prefix="flo-snapshot"),
             ThreadPoolExecutor(max_workers=1, thread_name_prefix="flo-checkpoint"),
         )

@@ -26,6 +26,7 @@ from flo._util.system import allow_files
 if TYPE_CHECKING:
     import socket
     from collections.abc import Callable
+    from concurrent.futures import Future
 
     from cluster.config.node import NodeConfig
 
@@ -41,6 +42,13 @@ _COLLECT_AFTER_OBJECTS = 20_000
 
 class Embedding(Protocol):
     """The processes that have opened the node's directory."""
+
+    quiesce: "Callable[[float], Future[None]] | None"
+    """`NodeCore.quiesce` for any thread; set once the node serves."""
+
+    def is_closed(self) -> bool:
+        """Whether there are none."""
+        ...
 
     def listen(self) -> "socket.socket":
         """A new listening socket for their clients."""
@@ -133,6 +141,9 @@ async def _run(
         f" {config.data_dir}, {build()}",
     )
     if embedding is not None:
+        embedding.quiesce = lambda wait_s: asyncio.run_coroutine_threadsafe(
+            node.quiesce(embedding.is_closed, wait_s), loop
+        )
         _report_recovery(node, embedding)
     notify("READY=1")
     failure = await ended

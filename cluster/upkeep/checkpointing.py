@@ -46,6 +46,9 @@ class CheckpointScheduler:
         self.tight_bytes = 0
         """The bytes that all states may write between checkpoints while the disk is nearly full;
         else 0."""
+        self.defers_first: Callable[[], bool] = lambda: False
+        """While true, a state's first checkpoint, which creates a file, waits until the log needs
+        it."""
         self._member_count = member_count
         self._partitions = partitions
         self._checkpoints_of = checkpoints_of
@@ -70,6 +73,10 @@ class CheckpointScheduler:
     def is_awaited(self) -> bool:
         """Whether log compaction waits for a checkpoint that is queued or being written."""
         return any(self._queue.values())
+
+    @property
+    def is_busy(self) -> bool:
+        return bool(self._queue)
 
     def index_of(self, number: int) -> int | None:
         """The last index that a partition's checkpoint covers; 0 before the first, None below the
@@ -108,6 +115,8 @@ class CheckpointScheduler:
         if checkpoints is None:
             return None
         replica = partition.replica
+        if self.defers_first() and not (checkpoints.index or self._queue.get(number)):
+            return None
         if checkpoints.index >= replica.flushed_index and not replica.merge_needs_checkpoint:
             return None
         return checkpoints if self._clock.monotonic() >= self._retry_at.get(number, 0.0) else None

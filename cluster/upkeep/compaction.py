@@ -120,6 +120,13 @@ class Compaction:
         except WalFailed:
             self._jobs.is_stopped = True  # The node is about to stop because of it.
 
+    def is_finished(self) -> bool:
+        """Starts the work that is due; returns whether there is none."""
+        self._jobs.next_check_at = 0.0
+        self.tick()
+        is_busy = self._jobs.is_busy or self._checkpointing.is_busy
+        return not is_busy and self._wal.bytes_in_use <= self._bound
+
     def stop(self) -> None:
         """Starts no further jobs. A running one is finished, but its result is ignored."""
         self._jobs.is_stopped = True
