@@ -44,12 +44,13 @@ _FIRST_FILES: Final = (
     MEMBERS_FILE,
     _JOINING_FILE,
 )
+IGNORED_FILES: Final = ("lost+found", ".DS_Store", ".gitkeep", ".keep", ".gitignore")
+"""A directory that has only these counts as empty."""
 _HARMLESS: Final = {
-    "lost+found",
+    *IGNORED_FILES,
     MEMBERS_FOLDER,
     SOCKETS_FOLDER,
     "embedded",  # The sockets, settings and log of a node that `FloClient.open` has started.
-    ".DS_Store",
     _LOCK_FILE,
     *_FIRST_FILES,
     *[f"{name}.tmp" for name in (*_FIRST_FILES, FOUNDING_FILE, KEYS_FILE)],

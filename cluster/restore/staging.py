@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster.assembly.data import RESTORING
+from cluster.control.directory_files import IGNORED_FILES
 from cluster.restore.node_files import FOUNDING
 from cluster.storage.files import sync_path
 from flo._backup.files import BackupError, make_folder
@@ -127,7 +128,7 @@ class StagingDirectory:
             raise BackupError(f"another command is writing to {self._path}") from None
         if self._ready.exists():
             return
-        names = set(os.listdir(self._path)) - {RESTORING, "lost+found", *self._placeholders()}
+        names = set(os.listdir(self._path)) - {RESTORING, *IGNORED_FILES, *self._placeholders()}
         if names:
             is_whole = all((self._path / name / FOUNDING).exists() for name in self._folders)
             raise BackupError(
