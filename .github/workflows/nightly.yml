@@ -74,6 +74,22 @@ jobs:
           persist-credentials: false
       - run: make test LOCK=/dev/null
 
+  # Many other tests need Linux.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - run: pip install --constraint constraints.txt --editable '.[dev]'
+      - run: |
+          ulimit -n 10240
+          python -m pytest tests/integration/test_{data_plane,directory_files,django_test_runners}.py
+
   fresh-seeds:
     runs-on: ubuntu-24.04
     timeout-minutes: 60

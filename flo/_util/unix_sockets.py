@@ -10,6 +10,8 @@ from flo._util.system import IS_LINUX
 
 _BACKLOG = 1024
 _OWNER_ONLY = 0o700
+_ADDRESS_BYTES_MAX = 103
+"""On macOS; Linux allows 4 more."""
 
 
 def bind_private(path: Path) -> socket.socket:
@@ -41,8 +43,16 @@ def _opened(path: Path) -> Iterator[tuple[int, str]]:
     """The descriptor of the folder, and the address of the socket."""
     folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
     try:
-        # An address has about 100 bytes at most. The one through /proc is short in any folder.
-        yield folder, f"/proc/self/fd/{folder}/{path.name}" if IS_LINUX else str(path.absolute())
+        address = f"/proc/self/fd/{folder}/{path.name}" if IS_LINUX else str(path.absolute())
+        if len(os.fsencode(address)) <= _ADDRESS_BYTES_MAX:
+            yield folder, address
+        else:
+            from tempfile import TemporaryDirectory
+
+            # Only `bind` and `connect` need the link. TMPDIR may itself be too long.
+            with TemporaryDirectory(prefix="flo-", dir="/tmp") as private:
+                os.symlink(path.absolute().parent, f"{private}/link")
+                yield folder, f"{private}/link/{path.name}"
     finally:
         os.close(folder)
 
