@@ -27,6 +27,11 @@ DIRECTORY_ARGUMENTS = (
 )
 """The arguments that apply to the client of a directory."""
 _TLS_FILES = ("FLO_TLS_CA", "FLO_CLIENT_CERT", "FLO_CLIENT_CERT_KEY")
+DIRECTORY_AT_IMPORT = os.environ.get("FLO_EMBEDDED")
+
+
+def is_under_pytest() -> bool:
+    return "PYTEST_VERSION" in os.environ
 
 
 def client_arguments(given: Mapping[str, object]) -> dict[str, object]:
