@@ -15,6 +15,7 @@ from os import PathLike
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, cast, overload
 
+from flo._embedded import django_tests
 from flo._embedded.protocol import OpenerKind
 from flo._export.exporter import export_objects
 from flo._export.importer import import_objects
@@ -190,11 +191,16 @@ class FloClient:
             print(FloClient.from_env(namespace="orders").namespace)  # orders
         """
         arguments = cast(dict[str, Any], client_arguments(options))
-        if "directory" in arguments:
-            return cls._of_directory(
-                arguments.pop("directory"), {}, arguments, OpenerKind.ENVIRONMENT
-            )
-        return cls(**arguments)
+        if "directory" not in arguments:
+            return cls(**arguments)
+        directory = arguments.pop("directory")
+        if is_replaced := "directory" not in options and django_tests.replaces_variable(directory):
+            directory = django_tests.temporary_directory()
+            arguments.pop("cluster_identity", None)
+        client = cls._of_directory(directory, {}, arguments, OpenerKind.ENVIRONMENT)
+        if is_replaced and client._directory is not None:
+            django_tests.at_exit(client._directory.close)
+        return client
 
     @classmethod
     def open(cls, directory: str | PathLike[str], **options: Any) -> "FloClient":
@@ -213,7 +219,8 @@ class FloClient:
                 Other tables are dicts, such as `limits={"value_bytes_max": "1500KiB"}`. `linger_s`
                 is how many seconds the node stays after the last opener (default 5, or 60 with
                 peers). `recovery_wait_s` is how long a member that starts without its data waits
-                for it, before it continues with a warning (default 25).
+                for it, before it continues with a warning (default 25). Without settings, the last
+                ones apply, except a single node's ports and `linger_s`.
 
         Raises:
             ValidationError: An option is invalid, or conflicts with that of another opener.

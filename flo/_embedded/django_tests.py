@@ -1,0 +1,66 @@
+"""Temporary directories that replace a project's own during Django's tests. Imports no Django."""
+
+import os
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+
+from flo._rpc.environment import DIRECTORY_AT_IMPORT, is_under_pytest
+
+_PROGRAMS = ("manage.py", "django-admin", "django/__main__.py")
+
+
+def runner_id() -> int | None:
+    """None outside of Django's tests; the worker's number with `--parallel`, and otherwise 0."""
+    modules = sys.modules
+    if not getattr(getattr(modules.get("django.conf"), "settings", None), "configured", False):
+        return None
+    # Not `mail.outbox`, which a mail backend can also create in production.
+    is_set_up = hasattr(getattr(modules.get("django.test.utils"), "_TestState", None), "saved_data")
+    # Both runners import the project, which may create a client, before that setup.
+    is_command = sys.argv[1:2] == ["test"] and sys.argv[0].endswith(_PROGRAMS)
+    is_pytest = "pytest_django.plugin" in modules and is_under_pytest()
+    if is_set_up or is_command or is_pytest:
+        return int(getattr(modules.get("django.test.runner"), "_worker_id", 0))
+    return None
+
+
+def replaces_variable(directory: str) -> bool:
+    """Whether tests run, and have not set FLO_EMBEDDED to a temporary directory themselves. A
+    change alone proves nothing, as settings may load a `.env` file."""
+    if runner_id() is None:
+        return False
+    from tempfile import gettempdir
+
+    is_temporary = directory.startswith((f"{gettempdir()}/", f"{os.path.realpath(gettempdir())}/"))
+    return directory == DIRECTORY_AT_IMPORT or not is_temporary
+
+
+def temporary_directory() -> Path:
+    """The same for all tests of this runner, and deleted when it exits."""
+    return _directory_of(runner_id())
+
+
+def at_exit(action: Callable[[], object]) -> None:
+    """Like `atexit.register`, but also in a forked worker, and only in the calling process."""
+    from multiprocessing.util import Finalize
+
+    Finalize(None, action, exitpriority=0)
+
+
+@cache
+def _directory_of(_runner: int | None) -> Path:
+    from shutil import rmtree
+    from tempfile import mkdtemp
+
+    root = Path(mkdtemp(prefix="flo-test-"))
+
+    def delete() -> None:
+        with suppress(OSError):  # The node may still be creating files.
+            (root / "data").rename(root / "deleted")
+        rmtree(root, ignore_errors=True)
+
+    at_exit(delete)
+    return root / "data"
