@@ -12,9 +12,11 @@ from threading import Event, Thread
 from typing import Any
 
 from flo._embedded import launch
+from flo._embedded.installation import own_fingerprint
 from flo._embedded.protocol import (
     FOLDER,
     LOG_FILE,
+    QUIESCE_S,
     MessageReader,
     NodeReport,
     OpenerKind,
@@ -85,7 +87,7 @@ class Opener:
                 connection.shutdown(socket.SHUT_WR)
 
     def wait_closed(self) -> None:
-        """Until the node has noted it, so that the directory can be opened with other settings."""
+        """Until the node has noted it, so that the directory can be deleted or opened again."""
         if self.pid == os.getpid():
             self._thread.join(self._close_wait_s())
 
@@ -97,7 +99,7 @@ class Opener:
                     await asyncio.wrap_future(self._ended)
 
     def _close_wait_s(self) -> float:
-        return ANSWER_S if self._waits_at_close else 1.0
+        return ANSWER_S if self._waits_at_close else QUIESCE_S + 1.0
 
     def _run(self) -> None:
         backoff, attempts = Backoff(), 0
@@ -149,6 +151,7 @@ class Opener:
     def _connect(self) -> tuple[MessageReader, NodeReport | None]:
         """Returns with the node's first response."""
         request = self._request
+        request["fingerprint"] = own_fingerprint()
         request["is_reconnect"] = self.opened.done()
         if not request["is_reconnect"]:  # A directory that was deleted must not return empty.
             launch.create(self._directory, may_bootstrap=self._may_bootstrap)

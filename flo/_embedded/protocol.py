@@ -21,6 +21,8 @@ FOUNDING_FILE = "founding.json"
 """In the directory itself, once it belongs to a cluster."""
 
 MESSAGE_BYTES_MAX = 64 << 10
+QUIESCE_S = 5.0
+"""How long the last `close` of a lone node waits for the files that are being written."""
 
 
 class OpenerKind(Enum):
@@ -34,13 +36,15 @@ class OpenerKind(Enum):
 
 class OpenRequest(TypedDict):
     version: str
+    fingerprint: NotRequired[int]
+    """Of its installation."""
     pid: int
     cgroup: str
     cwd: str
     """Relative paths in the settings begin here."""
     settings: dict[str, Any]
     inherits: bool
-    """Without settings, whether it asks for those of the last start instead of the defaults."""
+    """Without settings, whether it asks for all those of the last start, including ports."""
     is_reconnect: bool
 
 

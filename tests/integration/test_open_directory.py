@@ -194,6 +194,7 @@ def test_a_deleted_directory_ends_its_node_and_does_not_return_empty(data):
         data.rename(data.with_name("moved"))
         until_sync(lambda: not is_running(pid))
         until_sync(lambda: "cannot open" in client._wrapped._directory._opener.problem)
+        until_sync(lambda: not any(each.connected for each in client.health().nodes))
         with pytest.raises(ConnectionFailedError, match="cannot open"):
             client.reconnect(timeout=2)
         assert not (data / "embedded").exists()

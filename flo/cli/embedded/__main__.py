@@ -6,6 +6,7 @@ import signal
 import socket
 import sys
 import threading
+from contextlib import ExitStack
 from pathlib import Path
 from typing import NoReturn
 
@@ -28,8 +29,9 @@ def main() -> NoReturn:
 
 
 def _run(directory: Path, listener: socket.socket) -> int:
-    with StopSignals() as signals:
+    with StopSignals() as signals, ExitStack() as stack:
         server = OpenerServer(listener, directory / FOLDER)
+        stack.callback(server.remove_sockets)
         # A service manager sends it to all processes, and the openers may have requests to finish.
         signal.signal(signal.SIGTERM, lambda *_: server.stop_after_openers())
         threading.Thread(target=server.run, name="flo openers", daemon=True).start()

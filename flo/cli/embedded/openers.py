@@ -17,6 +17,7 @@ from threading import Lock
 from typing import TYPE_CHECKING
 
 from flo._embedded import protocol
+from flo._embedded.installation import current_fingerprint, own_fingerprint
 from flo._embedded.protocol import MessageReader, NodeReport, OpenRequest, encode
 from flo._util.processes import STOP_TIMEOUT_S
 from flo._util.unix_sockets import bind_private
@@ -26,6 +27,8 @@ from flo.cli.embedded import settings as node_settings
 from flo.cli.embedded.settings import NodeSettings
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from cluster.monitor.recovery import Recovery
 
 SIGTERM_WAIT_S = 30.0
@@ -57,6 +60,9 @@ class OpenerServer:
     def __init__(self, listener: socket.socket, folder: Path) -> None:
         self.settings: Future[NodeSettings] = Future()
         """Those of the first opener."""
+        self.quiesce: Callable[[float], Future[None]] | None = None
+        self._fingerprints = {None, own_fingerprint()}
+        """Of the openers that would start this same code; earlier releases send none."""
         self._listener = listener
         self._folder = folder
         self._socket_file = (folder / protocol.OPENERS_SOCKET).stat()
@@ -93,6 +99,17 @@ class OpenerServer:
 
     def listen(self) -> socket.socket:
         return bind_private(self._folder / protocol.CLIENTS_SOCKET)
+
+    def remove_sockets(self) -> None:
+        """At the node's end, since `shutil.copytree` fails at a socket."""
+        if not self._is_deleted():
+            # In this order: without the second one, a successor can start.
+            for name in (protocol.CLIENTS_SOCKET, protocol.OPENERS_SOCKET):
+                with suppress(OSError):
+                    (self._folder / name).unlink()
+
+    def is_closed(self) -> bool:
+        return not self._connections
 
     def notify(self, state: str) -> None:
         is_ready = state == "READY=1"
@@ -157,11 +174,15 @@ class OpenerServer:
             logger.warning("invalid request of an opener: %r", error)
         self._selector.unregister(connection.socket)
         self._connections.remove(connection)
-        if connection.pid and not (self._openers() or self._linger_s):
+        if not connection.pid or self._openers():
+            connection.socket.close()
+        elif not self._linger_s or self._exit_at < inf:
             connection.socket.detach()  # It closes with this process, for which the opener waits.
             self._stop("the last opener has closed the directory")
-        else:
+        elif self.quiesce is None or node_settings.has_peers(self.settings.result()):
             connection.socket.close()
+        else:
+            self.quiesce(protocol.QUIESCE_S).add_done_callback(lambda _: connection.socket.close())
 
     def _admit(self, connection: _OpenerConnection, request: OpenRequest) -> NodeReport:
         """Raises ConfigurationError."""
@@ -170,6 +191,7 @@ class OpenerServer:
         wanted = self._wanted_by(request)
         if not self.settings.done():
             self._linger_s = node_settings.linger_s(wanted)
+            self._fingerprints.add(request.get("fingerprint"))
             self.settings.set_result(wanted)
         elif reason := self._why_replace(request, wanted):
             self._stop(f"process {request['pid']} replaces this node: {reason}")
@@ -184,9 +206,7 @@ class OpenerServer:
             return node_settings.checked(request["settings"], request["cwd"])
         is_running = self.settings.done()
         last = self.settings.result() if is_running else node_settings.load_last(self._folder)
-        # A member of a cluster cannot work with the defaults.
-        keeps = request["inherits"] or request["is_reconnect"] or node_settings.has_peers(last)
-        return last if keeps else {}
+        return last if request["inherits"] or request["is_reconnect"] else node_settings.kept(last)
 
     def _why_replace(self, request: OpenRequest, wanted: NodeSettings) -> str:
         """Empty if this node can serve the opener. Raises ConfigurationError for a conflict."""
@@ -206,6 +226,11 @@ class OpenerServer:
         theirs, own = _release(request["version"]), _release(__version__)
         if theirs > own or (theirs != own and not openers):
             return f"it has Flo {request['version']}"
+        if theirs == own and request.get("fingerprint") not in self._fingerprints:
+            if not openers:
+                return "it has another installation of Flo"
+            if current_fingerprint() != own_fingerprint():
+                return "the node's installation has changed"
         return "" if os.path.exists(__file__) else "the node's installation was deleted"
 
     def _tick(self) -> None:
@@ -234,6 +259,8 @@ class OpenerServer:
     def _stop(self, reason: str) -> None:
         if self._exit_at == inf:
             logger.info("%s", reason)
+            if self._report["state"] == "starting":  # The signal then ends the process at once.
+                self.remove_sockets()
             self._note_stop()
             os.kill(os.getpid(), signal.SIGINT)
 

@@ -41,6 +41,10 @@ _NEED_LISTEN = (
     *("node.advertise", "node.ironflow_port", "node.plain_listen", "node.dialect_listen"),
     "tls.certificate",
 )
+_NOT_KEPT = (
+    *("node.listen", *_NEED_LISTEN, "tls.", "http."),
+    *("node.access", "node.open", "node.trusted_networks", _LINGER.place),
+)
 
 
 def checked(given: Mapping[str, Any], cwd: str) -> NodeSettings:
@@ -69,6 +73,18 @@ def checked(given: Mapping[str, Any], cwd: str) -> NodeSettings:
 
 def has_peers(settings: NodeSettings) -> bool:
     return any(place in settings for place in _PEER_SETTINGS)
+
+
+def kept(last: NodeSettings) -> NodeSettings:
+    """For `open` without settings. A lone node drops its ports, and files that no longer exist."""
+    if has_peers(last):
+        return last
+    return {
+        place: value
+        for place, value in last.items()
+        if not place.startswith(_NOT_KEPT)
+        and (_ROWS[place].metavar != "FILE" or os.path.exists(str(value)))
+    }
 
 
 def linger_s(settings: NodeSettings) -> float:
