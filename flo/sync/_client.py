@@ -170,7 +170,8 @@ class FloClient:
                 Other tables are dicts, such as `limits={"value_bytes_max": "1500KiB"}`. `linger_s`
                 is how many seconds the node stays after the last opener (default 5, or 60 with
                 peers). `recovery_wait_s` is how long a member that starts without its data waits
-                for it, before it continues with a warning (default 25).
+                for it, before it continues with a warning (default 25). Without settings, the last
+                ones apply, except a single node's ports and `linger_s`.
 
         Raises:
             ValidationError: An option is invalid, or conflicts with that of another opener.
