@@ -24,6 +24,7 @@ from flo._embedded.protocol import (
     encode,
     own_cgroup,
 )
+from flo._util import uwsgi
 from flo._util.processes import STOP_TIMEOUT_S, Backoff
 from flo._version import __version__
 from flo.exceptions import ConnectionFailedError, FloError, ValidationError
@@ -195,6 +196,8 @@ class Opener:
                 wait_s = self._recovery_left_s(report)
             elif report["state"] == "ready":
                 self._note_opened()
+            if self.opened.done() and uwsgi.is_master_without_threads():
+                self._closed.wait()  # Its workers restart the node.
             self._connection.settimeout(None if self.opened.done() else wait_s)
             try:
                 report = reader.read()

@@ -5,6 +5,7 @@ from threading import get_ident
 from weakref import WeakSet
 
 from flo._util.system import after_fork, notice_fork
+from flo._util.tasks import module_of
 from flo.exceptions import WrongLoopError
 
 
@@ -57,9 +58,7 @@ def may_block() -> bool:
     if loop is None:
         return True
     task = asyncio.current_task(loop)
-    frame = getattr(task and task.get_coro(), "cr_frame", None)
-    module: str = "" if frame is None else frame.f_globals.get("__name__", "")
-    return module.startswith(("ipykernel.", "IPython."))
+    return task is not None and module_of(task).startswith(("ipykernel.", "IPython."))
 
 
 _owning_loops: WeakSet[EventLoopGuard] = WeakSet()

@@ -50,3 +50,9 @@ class TaskOwner:
             self._group = group
             opened.set()
             await asyncio.get_running_loop().create_future()
+
+
+def module_of(task: "asyncio.Task[object]") -> str:
+    """The name of the module that defines the task's coroutine; empty if that is unknown."""
+    frame = getattr(task.get_coro(), "cr_frame", None)
+    return "" if frame is None else str(frame.f_globals.get("__name__"))

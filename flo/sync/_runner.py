@@ -26,9 +26,10 @@ from weakref import WeakSet
 from flo._rpc.caller import timeout_s
 from flo._rpc.handler_scope import current_scope
 from flo._rpc.loop_guard import may_block
-from flo._util import greenlets
+from flo._util import greenlets, uwsgi
 from flo._util.signals import watching
 from flo._util.system import after_fork, new_forkable_loop, notice_fork
+from flo._util.tasks import module_of
 from flo._util.user_warnings import deferred_warning, warn
 from flo.client import IN_FLIGHT_MAX_DEFAULT, FloClient
 from flo.exceptions import NotConnectedError, WrongLoopError
@@ -285,10 +286,11 @@ class LoopThread:
         self.opened = False
         self.process = os.getpid()
         self._connecting: asyncio.Task[None] | None = None
-        # Guards the two below; whoever posts into an empty list wakes the loop.
+        # Guards the three below; whoever posts into an empty list wakes the loop.
         self._lock = greenlets.system_lock()
         self._posted: list[Callable[[asyncio.AbstractEventLoop, Tasks], None]] = []
         self._stopped = False
+        self._paused: Lock | None = None
         self._running: Tasks = set()
         self._loop: asyncio.AbstractEventLoop
         self._stopping: asyncio.Event
@@ -330,6 +332,8 @@ class LoopThread:
             if self.is_running:
                 self._cancel(job)
             raise
+        if uwsgi.is_master():
+            self._pause_if_idle()
         return job.outcome()
 
     def stop_soon(self) -> None:
@@ -338,6 +342,7 @@ class LoopThread:
             if not self._stopped:
                 self._stopped = True
                 self._loop.call_soon_threadsafe(self._stopping.set)
+                self._resume()
 
     def stop(self) -> None:
         """The same, and returns when the thread has ended."""
@@ -361,6 +366,7 @@ class LoopThread:
                 if not self._posted:
                     self._loop.call_soon_threadsafe(self._start_posted)
                 self._posted.append(job.start)
+                self._resume()
                 return
         job.work.close()
         raise NotConnectedError("the client was closed")
@@ -370,7 +376,33 @@ class LoopThread:
             if not self._stopped:
                 self._loop.call_soon_threadsafe(job.cancel)
 
+    def _pause_if_idle(self) -> None:
+        """Until the next call, so that the process can fork."""
+        decided = _new_signal()
+        with self._lock:
+            if self._stopped or self._paused is not None:
+                return
+            paused = self._paused = greenlets.system_lock()
+            paused.acquire()
+            self._loop.call_soon_threadsafe(self._pause, paused, decided)
+        self._wait_for(decided)
+
+    def _resume(self) -> None:
+        if self._paused is not None:
+            self._paused.release()
+            self._paused = None
+
     # --- in the thread ---
+
+    def _pause(self, paused: Lock, decided: Signal) -> None:
+        """Not while the loop has more to do than to keep connections, such as renewing a lock."""
+        upkeep = ("flo._rpc.", "flo._util.", __name__)
+        is_idle = all(module_of(task).startswith(upkeep) for task in asyncio.all_tasks())
+        with self._lock:
+            if self._running or self._posted or not is_idle:
+                self._resume()
+        decided.release()
+        paused.acquire()
 
     def _run(self, new_loop: Callable[[], asyncio.AbstractEventLoop], started: Signal) -> None:
         try:

@@ -26,7 +26,6 @@ from scripts.generate_sync import DIRECT
 from tests.access.certificates import Authority
 from tests.access.kit import ROOT_KEY, running
 from tests.integration.cutting_proxy import CuttingProxy
-from tests.support.stable_clusters import StableEmbeddedCluster
 from tests.support.waiting import until_sync
 
 
@@ -313,9 +312,9 @@ def test_the_floor_of_a_shared_session_passes_no_open_write():
 
 def test_another_cluster_at_the_same_address_gets_no_call(proxied, monkeypatch):
     refused, close = [], DirectSocket.close
-    with StableEmbeddedCluster(size=1) as other, FloClient(proxied.endpoint) as client:
+    with LocalCluster(1, 1) as other, FloClient(proxied.endpoint) as client:
         monkeypatch.setattr(DirectSocket, "close", lambda self: refused.append(close(self)))
-        monkeypatch.setattr(proxied, "_node_port", int(other.endpoints.rpartition(":")[2]))
+        monkeypatch.setattr(proxied, "_node_port", other.client_ports[1])
         client.kv.put("ours", b"1")
         until_sync(lambda: client.kv.get("ours").value and refused)
         assert not sockets_of(client)

@@ -12,7 +12,7 @@ import pytest
 
 from bench.harness.isolated_env import installed
 from cluster.testing import free_ports
-from tests.support.prerequisites import require_packages
+from tests.support.prerequisites import require_packages, require_program
 from tests.support.processes import child_environment
 from tests.support.waiting import TIMEOUT_S, until_sync
 
@@ -59,19 +59,24 @@ def environment_with(package, **variables):
         return child_environment(PYTHONPATH=f"{installed(package)}:{ROOT}", **variables)
 
 
-@pytest.mark.parametrize("threads", [1, 4])
-def test_the_workers_of_uwsgi_use_a_client_of_their_master(tmp_path, threads):
+@pytest.mark.parametrize("kind", ["current, with threads", "Debian's, without"])
+def test_the_workers_of_uwsgi_and_their_successors_use_the_masters_client(tmp_path, kind):
     (port,) = free_ports(1)
     (tmp_path / "app.py").write_text(SITE)
-    options = f"--master -p 2 --threads {threads} --http-socket 127.0.0.1:{port} -w app -L"
-    command = [sys.executable, "-c", "import pyuwsgi; pyuwsgi.run()", *options.split()]
+    if kind.startswith("current"):
+        environment = environment_with("pyuwsgi==2.0.31")
+        command = [sys.executable, "-c", "import pyuwsgi; pyuwsgi.run()", "--threads", "4"]
+    else:
+        environment = child_environment(PYTHONPATH=str(ROOT))
+        command = [require_program("uwsgi_python3"), "-H", sys.prefix]
+    command += f"--master -p 2 --http-socket 127.0.0.1:{port} -w app -L".split()
+    command += ["--max-requests", "60", "--min-worker-lifetime", "0"]
     opener = build_opener(ProxyHandler({}))
 
     def visit(_=None):
         with suppress(OSError), opener.open(f"http://127.0.0.1:{port}", timeout=TIMEOUT_S) as page:
             return tuple(map(int, page.read().split()))
 
-    environment = environment_with("pyuwsgi==2.0.31")
     with subprocess.Popen(command, cwd=tmp_path, env=environment) as server:
         try:
             pages = [until_sync(visit)]
@@ -80,7 +85,7 @@ def test_the_workers_of_uwsgi_use_a_client_of_their_master(tmp_path, threads):
         finally:
             server.send_signal(signal.SIGINT)
     assert sorted(count for _, count in pages) == list(range(1, 201))
-    assert len({pid for pid, _ in pages}) == 2
+    assert len({pid for pid, _ in pages}) > 2
 
 
 @pytest.mark.parametrize("version", ["6.29.5", "7.4.0"])

@@ -339,3 +339,18 @@ def test_a_loop_that_cannot_be_made_is_an_error_and_no_hang(
     with pytest.raises(OSError, match="Too many open files"):
         runner.open(nothing())
     assert not loop_threads()
+
+
+def test_in_the_master_of_uwsgi_the_loop_runs_only_for_calls_and_background_work(monkeypatch):
+    monkeypatch.setattr("flo._util.uwsgi.is_master", lambda: True)
+    runner = opened()
+    assert runner._thread._paused.locked()
+    with ThreadPoolExecutor(8) as pool:
+        assert list(pool.map(lambda n: runner.run(give(n)), range(200))) == list(range(200))
+    renewing = runner.call(lambda: asyncio.create_task(asyncio.Event().wait()))
+    assert runner._thread._paused is None
+    runner.call(renewing.cancel)
+    runner.run(give(1))
+    assert runner._thread._paused.locked()
+    runner.close(nothing())
+    assert not loop_threads()
