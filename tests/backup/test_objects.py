@@ -96,6 +96,8 @@ def lasting(objects, cut, source, *without):
     brief = {_name(each) for each in cut if any(each.get(end, inf) < soon_ms for end in ends)}
     # Runs in the queue of a lane have a time that is over.
     brief -= {_name(each) for each in cut if each["namespace"] == "engine"}
+    # An ended deployment is kept for a minute.
+    brief |= {_name(each) for each in cut if each.get("function") == "@deploy"}
     skipped = (TICKING, *without)
     return [
         each for each in objects if each["namespace"] not in skipped and _name(each) not in brief

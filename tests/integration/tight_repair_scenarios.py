@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from cluster.storage.log_marks import marked_sequence
-from cluster.storage.wal_format import segment_name
+from cluster.storage.wal_format import SEGMENT_HEADER, segment_name
 from flo import FloClient, FloError
 from flo._verify import verify_cluster
 from tests.integration.small_disks import SETTINGS, SmallDiskCluster, rows_of
@@ -98,10 +98,10 @@ async def damaged_state(cluster, _backlog):
 
 
 async def damaged_log(cluster, _backlog):
-    # The oldest segment may be ready for release, and its damage would then lose nothing.
+    # All but the last segment may be ready for release, and their damage would then lose nothing.
     for segment in sorted(cluster.path().glob("wal/*.segment")):
-        if segment.name < segment_name(marked_sequence(cluster.path())):
-            _flip(segment, [1 << 20])
+        if segment.name <= segment_name(marked_sequence(cluster.path())):
+            _flip(segment, [SEGMENT_HEADER.size])
     return f"deleting {cluster.path() / 'damaged-1'}"
 
 
@@ -167,7 +167,7 @@ async def _run(cluster, case, is_at_reserve):
             while not await _has_caught_up(cluster):
                 assert cluster.processes[3].poll() is None, cluster.log_of(3)
         log = cluster.log_of(3)
-        assert words in log if words else "deleting" not in log
+        assert words in log if words else "deleting" not in log, log
         assert backlog.turns > turns
         writer.cancel()
         assert not any("no space for the state" in cluster.log_of(node) for node in (1, 2))

@@ -57,3 +57,9 @@ def live_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalClus
 @pytest.fixture
 def live(live_cluster: LocalCluster) -> Live:
     return Live(live_cluster.endpoints)
+
+
+@pytest.fixture(autouse=True)
+def no_progress_by_chance(monkeypatch):
+    """A busy machine would add lines to a command's output."""
+    monkeypatch.setattr("flo.cli.runs.run_bulk.PROGRESS_S", 3600)
