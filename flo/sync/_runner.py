@@ -295,7 +295,7 @@ class LoopThread:
         self._loop: asyncio.AbstractEventLoop
         self._stopping: asyncio.Event
         self._failure: BaseException | None = None
-        self._has_started = False
+        self._has_started = self._has_consumed = False
         started = _new_signal()
         self._thread: Thread | greenlets.SystemThread
         if greenlets.is_patched():
@@ -333,7 +333,9 @@ class LoopThread:
                 self._cancel(job)
             raise
         if uwsgi.is_master():
-            self._pause_if_idle()
+            self._has_consumed |= job.context.get(current_scope) is not None
+            if not self._has_consumed:  # Timers renew the leases of a `consume` loop.
+                self._pause_if_idle()
         return job.outcome()
 
     def stop_soon(self) -> None:
@@ -438,12 +440,12 @@ class LoopThread:
 class Job(Generic[_T]):
     """A coroutine on its way to the loop, and its outcome on the way back."""
 
-    __slots__ = ("_context", "_error", "_result", "_task", "done", "work")
+    __slots__ = ("_error", "_result", "_task", "context", "done", "work")
 
     def __init__(self, work: Work[_T]) -> None:
         self.work = work
         # Tracing finds the caller's span there.
-        self._context = copy_context()
+        self.context = copy_context()
         self._error: BaseException | None = None
         self._result: _T
         self.done = _new_signal()
@@ -451,7 +453,7 @@ class Job(Generic[_T]):
 
     def start(self, loop: asyncio.AbstractEventLoop, running: Tasks) -> None:
         """In the loop. `running` keeps the task from being collected."""
-        self._task = loop.create_task(self._serve(running), context=self._context)
+        self._task = loop.create_task(self._serve(running), context=self.context)
         running.add(self._task)
 
     def cancel(self) -> None:
@@ -461,11 +463,11 @@ class Job(Generic[_T]):
 
     def outcome(self) -> _T:
         """Once it is done."""
-        if deferred_warning in self._context:
-            warn(self._context[deferred_warning])
+        if deferred_warning in self.context:
+            warn(self.context[deferred_warning])
         error = self._error
         if error is None:
-            if (scope := self._context.get(current_scope)) is not None:
+            if (scope := self.context.get(current_scope)) is not None:
                 current_scope.set(scope)  # A loop has opened it for its body.
             return self._result
         try:
