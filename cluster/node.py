@@ -188,8 +188,9 @@ class NodeCore:
                     if not is_starting and parts.compaction.is_finished():
                         # When all threads have met, their earlier jobs are done.
                         meet, disk = Barrier(_DISK_THREADS).wait, self._executors[0]
-                        jobs = [disk.submit(meet) for _ in range(_DISK_THREADS)]
-                        await asyncio.wait([asyncio.wrap_future(each) for each in jobs])
+                        jobs = [disk.submit(meet, wait_s) for _ in range(_DISK_THREADS)]
+                        met = map(asyncio.wrap_future, jobs)
+                        await asyncio.gather(*met, return_exceptions=True)
                         return
                     await asyncio.sleep(TICK_S)
 

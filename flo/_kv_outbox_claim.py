@@ -10,6 +10,7 @@ from threading import get_ident
 
 from flo._rpc.caller import RpcCaller, timeout_s
 from flo._rpc.loop_guard import may_block
+from flo._util import uwsgi
 from flo.exceptions import FloError, NoSuchTransactionError, ServerError
 from flo.wire.messages.run import TxnClaimOutbox
 from flo.wire.status import Ran, Reason
@@ -37,7 +38,8 @@ class OutboxClaim:
         sent = asyncio.run_coroutine_threadsafe(self.confirm(), opened.home.loop)
         _pending[sent] = txn
         sent.add_done_callback(self._note_end)
-        if may_block() and get_ident() != opened.home.thread and opened.home.loop.is_running():
+        is_served = opened.home.loop.is_running() and not uwsgi.is_master()
+        if is_served and may_block() and get_ident() != opened.home.thread:
             wait([sent], timeout_s(opened.timeout_ms))
 
     async def confirm(self) -> None:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
-from flo._rpc.environment import DIRECTORY_AT_IMPORT, is_under_pytest
+from flo._rpc.environment import DIRECTORY_AT_IMPORT, is_under_pytest, names_django_settings
 
 _PROGRAMS = ("manage.py", "django-admin", "django/__main__.py")
 
@@ -15,13 +15,15 @@ _PROGRAMS = ("manage.py", "django-admin", "django/__main__.py")
 def runner_id() -> int | None:
     """None outside of Django's tests; the worker's number with `--parallel`, and otherwise 0."""
     modules = sys.modules
-    if not getattr(getattr(modules.get("django.conf"), "settings", None), "configured", False):
+    if "django.conf" not in modules:
         return None
+    is_configured = getattr(getattr(modules["django.conf"], "settings", None), "configured", False)
     # Not `mail.outbox`, which a mail backend can also create in production.
     is_set_up = hasattr(getattr(modules.get("django.test.utils"), "_TestState", None), "saved_data")
     # Both runners import the project, which may create a client, before that setup.
     is_command = sys.argv[1:2] == ["test"] and sys.argv[0].endswith(_PROGRAMS)
-    is_pytest = "pytest_django.plugin" in modules and is_under_pytest()
+    has_project = is_configured or names_django_settings()
+    is_pytest = has_project and "pytest_django.plugin" in modules and is_under_pytest()
     if is_set_up or is_command or is_pytest:
         return int(getattr(modules.get("django.test.runner"), "_worker_id", 0))
     return None

@@ -96,6 +96,7 @@ class DirectPool:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 direct = await self._connect()
         except OSError:  # The main connection serves the calls, and reports lasting errors.
+            self._close_idle()  # The node may need them for other clients.
             await self._ends_within(IDLE_S)
         else:
             self._open.add(direct)

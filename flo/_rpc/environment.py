@@ -1,6 +1,7 @@
 """A client's arguments from the variables that the command line reads."""
 
 import os
+import sys
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
@@ -31,7 +32,13 @@ DIRECTORY_AT_IMPORT = os.environ.get("FLO_EMBEDDED")
 
 
 def is_under_pytest() -> bool:
-    return "PYTEST_VERSION" in os.environ
+    """The variable exists from pytest 8.2 on."""
+    is_program = sys.argv[0].endswith(("pytest", "py.test", "pytest/__main__.py"))
+    return is_program or bool(os.environ.keys() & {"PYTEST_VERSION", "PYTEST_XDIST_WORKER"})
+
+
+def names_django_settings() -> bool:
+    return "DJANGO_SETTINGS_MODULE" in os.environ
 
 
 def client_arguments(given: Mapping[str, object]) -> dict[str, object]:

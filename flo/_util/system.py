@@ -14,7 +14,7 @@ import socket
 import sys
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from threading import RLock, Thread, get_ident
 
@@ -191,8 +191,9 @@ def notice_fork() -> None:
             if _fork_locks.keys() != {pid}:  # Not a second thread, nor a finalizer in a callback.
                 for ancestor in _fork_locks.keys() - {pid}:
                     del _fork_locks[ancestor]
-                for callback in _after_fork:
-                    callback()
+                with ExitStack() as stack:  # All run, also if one fails.
+                    for callback in reversed(_after_fork):
+                        stack.callback(callback)
                 _noticed[0] = pid
 
 

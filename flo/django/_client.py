@@ -73,8 +73,12 @@ def _new_client(*, is_test: bool) -> FloClient:
     for_tests = _as_options(options.pop("TEST", {}))
     if "directory" not in options:
         raise ImproperlyConfigured(f"{_SETTING} lacks the key 'directory': add the data directory")
+    peers = filter(options.get, _PEER_SETTINGS)
     if is_replaced := is_test and _is_project_directory(options["directory"]):
         options = _temporary(options) | for_tests
+    elif is_test and any(options[each] == _project().get(each) for each in peers):
+        # The tests have copied the project's setting, and must not join its cluster.
+        options = _temporary(options) | {"directory": options["directory"]}
     if any(map(options.get, _PEER_SETTINGS)) and _MIDDLEWARE not in settings.MIDDLEWARE:
         raise ImproperlyConfigured(
             f"{_SETTING} has peers, so its node must start with the web server: add"
@@ -93,12 +97,16 @@ def _as_options(given: object) -> dict[str, Any]:
     return dict(given) if isinstance(given, Mapping) else {"directory": given}
 
 
-def _is_project_directory(directory: object) -> bool:
-    """False if `override_settings` has named another one."""
+def _project() -> dict[str, Any]:
+    """The setting as it is without `override_settings`."""
     original = settings._wrapped
     while getattr(original, "default_settings", global_settings) is not global_settings:
         original = original.default_settings
-    own = _as_options(getattr(original, _SETTING, None)).get("directory")
+    return _as_options(getattr(original, _SETTING, None))
+
+
+def _is_project_directory(directory: object) -> bool:
+    own = _project().get("directory")
     return len({os.path.realpath(os.path.expanduser(str(each))) for each in (own, directory)}) == 1
 
 

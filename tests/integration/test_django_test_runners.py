@@ -39,6 +39,8 @@ OVERRIDES = """
             assert get_client().kv.incr("n").value == 2
         with self.settings(FLO_EMBEDDED="named"):
             assert get_client().kv.incr("n").value == 1
+        with self.settings(FLO_EMBEDDED=settings.FLO_EMBEDDED | {"directory": "named"}):
+            assert get_client().kv.incr("n").value == 2
 """
 DJANGO, PYTEST = "django test", "pytest tests.py --disable-plugin-autoload -p django"
 
@@ -91,7 +93,8 @@ def test_the_variable_is_replaced_too(run):
             with FloClient.from_env() as client:
                 assert client.kv.incr("n").value == 1
 """
-    assert run(DJANGO, None, more, FLO_EMBEDDED="data") == set()
+    in_settings = "None; import flo.sync; early = flo.sync.FloClient.from_env()"
+    assert run(DJANGO, in_settings, more, FLO_EMBEDDED="data") == set()
 
 
 @pytest.mark.parametrize(("command", "opened"), [(DJANGO, "named"), ("django check", "data")])
