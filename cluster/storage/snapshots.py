@@ -192,12 +192,14 @@ class DiskSnapshots:
         self._sources: list[OutgoingSnapshotFile] = []
         self.staged_path = folder / f"staged{_UNFINISHED}"
         self._copy_state = copy_state
+        is_new = not folder.exists()
         _create_folder(folder)
         for path in folder.glob(f"*{_UNFINISHED}"):
             path.unlink()
         # A killed process may have renamed a file without syncing the folder. The snapshot must
         # survive a power cut before the log drops the entries in it.
-        sync_path(folder)
+        if not is_new:
+            sync_path(folder)
         found = [info for path in folder.iterdir() if (info := _parse(path)) is not None]
         self.latest = max(found, default=None)
 

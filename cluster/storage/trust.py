@@ -156,7 +156,12 @@ class IntegrityMarkers:
         raises, the content stays. `source`, if given, is a file that replaces the content in any
         case. If a crash interrupts that, the content counts as not intact.
         """
+        is_new = not self._path.exists()
         _create(self._path)
+        if is_new and source is None:
+            # Not synced: only a reboot loses it, and the content is not trusted then anyway.
+            self._boot.write_text(self._boot_id or "")
+            return
         (self._path / _SUSPECT).unlink(missing_ok=True)
         self._is_clean = self._clean.exists()
         if source is None and checkpoint_file.has_checkpoint(self._path):
