@@ -266,7 +266,8 @@ class WalSyncAndSendLoop:
         ticket = again or self._wal.seal()
         if ticket is None:
             return
-        if self.policy.in_thread or again is not None or ticket.nbytes > LOOP_SYNC_BYTES_MAX:
+        is_long = ticket.nbytes > LOOP_SYNC_BYTES_MAX or self._wal.waits_for_segment(ticket)
+        if self.policy.in_thread or again is not None or is_long:
             self._in_flight, self._found_no_space = ticket, None
             self._in_flight_since = self._clock.monotonic()
             self._timing.sync_begins(self._in_flight_since)

@@ -193,8 +193,7 @@ class Wal:
             ticket.written += 1
             marks = self._marks
             if marks is not None:
-                size = self.segment_bytes if batch.opens_segment else marks.segment_bytes
-                marks.note_synced(batch.number, batch.sequence, size)
+                marks.note_synced(batch.number, batch.sequence, batch.capacity)
 
     def _write(self, batch: WriteBatch) -> tuple[File, int]:
         try:
@@ -256,6 +255,12 @@ class Wal:
         position = self._buffer.position
         return position.offset * 2 >= position.capacity and self._pool.wants_segment()
 
+    def waits_for_segment(self, ticket: PendingWalSync) -> bool:
+        """Whether writing `ticket` would have to wait for the successor of a small first segment,
+        which can be full before that is ready."""
+        is_small = self._synced_sequence == 1 and self._config.first_segment_bytes > 0
+        return is_small and ticket.batches[-1].sequence > 1 and not self._pool.has_spare
+
     def prepare_next_segment(self) -> None:
         """Create the next segment unless one is ready. Blocks; may run in any thread.
 
@@ -271,13 +276,13 @@ class Wal:
 
     @property
     def bytes_in_use(self) -> int:
-        """Size of the segments in use; one or two spare segments are not counted."""
+        """Size of the segments in use, without spares. A small first one counts in full."""
         return len(self._ends) * self._config.segment_bytes
 
     @property
     def bytes_on_disk(self) -> int:
         """Size of all segment files, including spares and segments that wait to be released."""
-        return self._pool.file_count * self._config.segment_bytes
+        return self._pool.nbytes
 
     @property
     def has_oversized_segment(self) -> bool:
@@ -407,7 +412,7 @@ class Wal:
         self._buffer.position = WritePosition(tail.sequence, tail.end, capacity, tail.number + 1)
         self._pool = SegmentPool(
             storage,
-            config.segment_bytes,
+            config,
             oldest=min(recovered.ends, default=1),
             spares=recovered.spares,
             last=max([tail.sequence, *recovered.spares]),

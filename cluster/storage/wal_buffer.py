@@ -38,7 +38,15 @@ class WritePosition:
 class WriteBatch:
     """A batch of records for one write to the WAL, with its position; `parts` are its payload."""
 
-    __slots__ = ("number", "offset", "opens_segment", "parts", "previous_end", "sequence")
+    __slots__ = (
+        "capacity",
+        "number",
+        "offset",
+        "opens_segment",
+        "parts",
+        "previous_end",
+        "sequence",
+    )
 
     def __init__(
         self,
@@ -49,7 +57,9 @@ class WriteBatch:
         opens_segment: bool,
         *,
         parts: list[bytes],
+        capacity: int,
     ) -> None:
+        self.capacity = capacity
         self.number = number
         self.sequence = sequence
         self.offset = offset
@@ -190,18 +200,23 @@ class LogBuffer:
         opens_segment = offset + _HEADER_BYTES + nbytes > capacity
         if opens_segment:
             heads = self._pack_heads()
-            sequence, offset, capacity = (
-                sequence + 1,
-                SEGMENT_HEADER.size,
-                self._config.segment_bytes,
-            )
+            sequence, offset = sequence + 1, SEGMENT_HEADER.size
             parts[0] = heads
             nbytes += len(heads)
+            capacity = max(self._config.size_of(sequence), offset + _HEADER_BYTES + nbytes)
         records = WalLocation(sequence, offset + _HEADER_BYTES + len(parts[0]))
         for group in self._touched:
             group.on_placed(records)
         self._closed.append(
-            WriteBatch(number, sequence, offset, previous_end, opens_segment, parts=parts)
+            WriteBatch(
+                number,
+                sequence,
+                offset,
+                previous_end,
+                opens_segment,
+                parts=parts,
+                capacity=capacity,
+            )
         )
         self._closed_bytes += nbytes
         end = offset + _HEADER_BYTES + nbytes

@@ -31,6 +31,9 @@ class WalConfig:
     groups_max: int = 1024
     """Maximum number of groups on a node: each segment begins with the hard state of all groups."""
 
+    first_segment_bytes: int = 0
+    """A smaller size for the first segment of a new log; 0 for `segment_bytes`."""
+
     def __post_init__(self) -> None:
         if self.batch_bytes_max <= ENTRY.size + HEAD.size:
             raise ValueError(
@@ -48,6 +51,10 @@ class WalConfig:
                 f"segments, so batch_bytes_max {self.batch_bytes_max} and groups_max "
                 f"{self.groups_max} need {self.write_bytes_max}"
             )
+
+    def size_of(self, sequence: int) -> int:
+        """The size with which a segment is created."""
+        return (self.first_segment_bytes if sequence == 1 else 0) or self.segment_bytes
 
     @property
     def write_bytes_max(self) -> int:

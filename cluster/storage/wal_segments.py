@@ -17,6 +17,7 @@ from cluster.storage.wal_format import UNFINISHED_SUFFIX, segment_name
 
 if TYPE_CHECKING:
     from cluster.storage.files import File, Storage
+    from cluster.storage.wal_config import WalConfig
 
 _LOG = logging.getLogger("flo.storage")
 _FILL_BYTES = 16 << 10
@@ -46,7 +47,7 @@ class SegmentPool:
     def __init__(
         self,
         storage: Storage,
-        segment_bytes: int,
+        config: WalConfig,
         *,
         oldest: int,
         spares: list[int],
@@ -56,7 +57,7 @@ class SegmentPool:
         self.disk_full = False
         self.keeps_one_spare = False
         self._storage = storage
-        self._segment_bytes = segment_bytes
+        self._config = config
         self._where = where
         self._spares = deque(spares)  # sequences of segments that are ready but not in use
         self._oldest = oldest  # the lowest sequence that has a file
@@ -65,6 +66,7 @@ class SegmentPool:
         self._lock = threading.Lock()
         self._calls_while_full = 0
         self._mean_batch_bytes = 0
+        self._first_bytes = self._size(segment_name(1)) if oldest == 1 <= last else 0
 
     def note_batch(self, nbytes: int) -> None:
         """Note the size of a written batch, for a moving average over about 64 of them."""
@@ -75,9 +77,12 @@ class SegmentPool:
         return bool(self._spares)
 
     @property
-    def file_count(self) -> int:
-        """The number of segment files, including a segment that is being created."""
-        return self._last + 1 - self._oldest + (self._lock.locked() and not self._spares)
+    def nbytes(self) -> int:
+        """The size of the segment files, including a segment that is being created."""
+        count = self._last + 1 - self._oldest + (self._lock.locked() and not self._spares)
+        usual = self._config.segment_bytes
+        oldest = min(self._first_bytes, usual) if self._oldest == 1 else usual
+        return oldest + max(0, count - 1) * usual
 
     def wants_segment(self) -> bool:
         """Whether `prepare` should be called: no segment is ready, and none is being created."""
@@ -100,15 +105,18 @@ class SegmentPool:
                 if error.errno not in NO_SPACE:
                     raise
 
-    def take(self, sequence: int) -> File:
-        """Return segment `sequence`, creating it first if none is ready; raises `OSError` on a full
-        disk."""
+    def take(self, sequence: int, nbytes: int) -> File:
+        """Return segment `sequence` with at least `nbytes`, creating it first if none is ready;
+        raises `OSError` on a full disk."""
         with self._lock:
             if not self._spares:
                 self._create_next()
             assert self._spares[0] == sequence, (
                 f"log segments are out of order: expected segment {self._spares[0]}, not {sequence}"
             )
+            if sequence == 1 and nbytes > self._first_bytes:  # The very first batch is large.
+                create_segment(self._storage, 1, nbytes, fill=False)
+                self._first_bytes = nbytes
             file = self._storage.open(segment_name(sequence))
             self._spares.popleft()
             return file
@@ -134,7 +142,7 @@ class SegmentPool:
                 return False
             name = segment_name(self._oldest)
             most = 1 if self.keeps_one_spare else _SPARES_MAX
-            recycles = len(self._spares) < most and self._has_present_size(name)
+            recycles = len(self._spares) < most and self._size(name) == self._config.segment_bytes
             try:
                 if recycles:
                     self._storage.rename(name, segment_name(self._last + 1))
@@ -153,25 +161,28 @@ class SegmentPool:
                 self._spares.append(self._last)
             return True
 
-    def _has_present_size(self, name: str) -> bool:
+    def _size(self, name: str) -> int:
         file = self._storage.open(name)
         nbytes = file.size()
         file.close()
-        return nbytes == self._segment_bytes
+        return nbytes
 
     def _create_next(self) -> None:
         fill = self._mean_batch_bytes < _LARGE_BATCH_BYTES
+        nbytes = self._config.size_of(self._last + 1)
         try:
-            create_segment(self._storage, self._last + 1, self._segment_bytes, fill=fill)
+            create_segment(self._storage, self._last + 1, nbytes, fill=fill)
         except OSError as error:
             if error.errno in NO_SPACE and not self.disk_full:
                 self.disk_full = True
                 _LOG.error(
                     "no space in %s for the next %d bytes of the log: refusing writes."
                     " Free space on this disk; the node then recovers by itself",
-                    *(self._where, self._segment_bytes),
+                    *(self._where, nbytes),
                 )
             raise
+        if not self._last:
+            self._first_bytes = nbytes
         self._last += 1
         self._spares.append(self._last)
         if self.disk_full:

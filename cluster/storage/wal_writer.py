@@ -51,7 +51,7 @@ class SegmentWriter:
 
     def _open(self, batch: WriteBatch) -> File:
         if self._file is None or batch.sequence != self._sequence:
-            file = self._pool.take(batch.sequence)
+            file = self._pool.take(batch.sequence, batch.capacity)
             self.close()
             self._file, self._sequence = file, batch.sequence
         return self._file

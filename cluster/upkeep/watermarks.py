@@ -14,15 +14,18 @@ RESERVE_BYTES_MAX: Final = 1 << 30
 _RESERVE_SHARES: Final = 5
 _FLUSH_BYTES: Final = 8 << 20
 _SEGMENTS_PER_VOLUME: Final = 64
+_FIRST_SEGMENT_BYTES: Final = 2 << 20
 
 
 def fitted(config: WalConfig, volume_bytes: int) -> WalConfig:
-    """The log's configuration with smaller segments for a small volume, unless their size was set
-    explicitly."""
+    """The log's configuration with smaller segments for a small volume, or else with a small first
+    one, unless their size was set explicitly."""
     if not volume_bytes or config.segment_bytes != WalConfig().segment_bytes:
         return config
     mebibytes = max(volume_bytes // _SEGMENTS_PER_VOLUME >> 20, (config.write_bytes_max >> 20) + 1)
-    return replace(config, segment_bytes=min(config.segment_bytes, mebibytes << 20))
+    if mebibytes << 20 < config.segment_bytes:
+        return replace(config, segment_bytes=mebibytes << 20)
+    return replace(config, first_segment_bytes=_FIRST_SEGMENT_BYTES)
 
 
 class DiskSpaceWatermarks(NamedTuple):

@@ -9,6 +9,7 @@ Segments that no group needs may be deleted or reused at any time.
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from random import Random
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -31,6 +32,8 @@ GROUPS = (1, 2, 3)
 # One batch per ticket, several segments per history; and tickets of many batches.
 ROOMY = WalConfig(segment_bytes=6000, tail_bytes=600, batch_bytes_max=4500, groups_max=3)
 CRAMPED = WalConfig(segment_bytes=700, tail_bytes=0, batch_bytes_max=160, groups_max=3)
+# The first batch fits into the first segment of one, and not of the other.
+SMALL_STARTS = [replace(CRAMPED, first_segment_bytes=nbytes) for nbytes in (400, 100)]
 
 
 class GroupState(NamedTuple):
@@ -413,7 +416,7 @@ def _scripted(history: History) -> None:
 
 
 @pytest.mark.parametrize("mode", list(Crash))
-@pytest.mark.parametrize("config", [ROOMY, CRAMPED])
+@pytest.mark.parametrize("config", [ROOMY, CRAMPED, *SMALL_STARTS])
 def test_a_crash_at_every_operation_on_the_disk(config: WalConfig, mode: Crash) -> None:
     crashes = 0
     for after in range(400):

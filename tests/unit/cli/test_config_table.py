@@ -15,7 +15,7 @@ from flo.cli.config.setting import Setting, ValueType
 from flo.cli.config.table import PARTITIONS_MAX, SETTINGS, TABLES
 
 NUMBERS = (ValueType.WHOLE, ValueType.BYTES, ValueType.MILLISECONDS)
-SERVERS_OWN = {"batch_bytes_max", "groups_max"}
+SERVERS_OWN = {"batch_bytes_max", "groups_max", "first_segment_bytes"}
 """Of the log, and no settings: they decide what data a node can read."""
 
 

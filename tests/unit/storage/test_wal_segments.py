@@ -390,3 +390,22 @@ def test_a_start_erases_only_where_a_torn_batch_can_be() -> None:
     assert files[ONE][end:] == erased + old[end + len(erased) :]
     assert files[TWO] == erased + old[len(erased) :]
     assert files[THREE] == (erased + old[len(erased) : 9000]).ljust(len(old), b"\0")
+
+
+@pytest.mark.parametrize("first_entry_bytes", [20, 900])
+def test_a_small_first_segment_is_counted_and_read_by_its_size(first_entry_bytes: int) -> None:
+    storage, config = MemoryStorage(), replace(SMALL, first_segment_bytes=512)
+    wal = Wal.open(storage, config)
+    assert len(image(storage)[ONE]) == wal.bytes_on_disk == 512
+    for nbytes, waits in ((first_entry_bytes, False), (600, True), (20, False)):
+        append(wal.group(1), 1, nbytes=nbytes)
+        ticket = wal.seal()
+        assert ticket is not None
+        assert wal.waits_for_segment(ticket) == waits
+        wal.write_and_sync(ticket)
+        wal.complete(ticket)
+        assert wal.bytes_on_disk == sum(map(len, image(storage).values()))
+    assert len(image(storage)[TWO]) == SMALL.segment_bytes
+    wal.close()
+    again = Wal.open(storage, SMALL)
+    assert (again.group(1).last_index, again.bytes_on_disk) == (3, wal.bytes_on_disk)
