@@ -5,7 +5,9 @@ A client makes a key itself and sends only its digest, so a repeated request is 
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
+
+from flo.wire.messages.named_tuple import NamedTuple
 
 READ: Final = 1
 WRITE: Final = 2

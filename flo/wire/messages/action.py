@@ -5,8 +5,9 @@ Here a `run` is an id as text. `action_runs` translates to the messages about ru
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 
+from flo.wire.messages.named_tuple import NamedTuple
 from flo.wire.run_terms import DEFAULT_PRIORITY
 
 AWAIT_MS_DEFAULT: Final = 30_000

@@ -6,7 +6,9 @@ Partitions include the control partition here. `cluster/backup/DESIGN.md` tells 
 from __future__ import annotations
 
 from struct import Struct
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
+
+from flo.wire.messages.named_tuple import NamedTuple
 
 RECORD_HEAD: Final = Struct("<QII")
 """Before the data of each entry in a `RaftLogChunk`: its term, length and CRC-32."""

@@ -6,7 +6,7 @@ requests have passed the protocol's limits; those created in code have not.
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
 
 from flo.wire.messages.access import AccessBody, AccessResult
 from flo.wire.messages.action import ActionAnswer, ActionBody
@@ -40,6 +40,7 @@ from flo.wire.messages.kv_watch import (
     KvWatchSet,
 )
 from flo.wire.messages.member import MemberBody, MemberResult
+from flo.wire.messages.named_tuple import NamedTuple
 from flo.wire.messages.node import (
     ClusterIdentity,
     ClusterIdentityRequest,

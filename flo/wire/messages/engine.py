@@ -5,8 +5,9 @@ The terms are those of `run_messages`; `engine_terms` has the names and stored f
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
 
+from flo.wire.messages.named_tuple import NamedTuple
 from flo.wire.messages.run import ExpectedVersion, Post, RunHistoryEntry, Task  # noqa: TC001  (mypyc needs them)
 from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
 

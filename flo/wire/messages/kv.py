@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from flo.wire.messages.named_tuple import NamedTuple
 
 
 class KvHistory(NamedTuple):

@@ -5,7 +5,7 @@ They are in `messages` too, with the unions of all requests and responses.
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from flo.wire.messages.named_tuple import NamedTuple
 
 ADDED_MAX = 256
 REMOVED_MAX = 4096

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 
 from flo.wire.messages.comparison import ReplicasCompare, ReplicasCompared
+from flo.wire.messages.named_tuple import NamedTuple
 
 REMOVE: Final = 1
 SET: Final = 2

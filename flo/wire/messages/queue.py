@@ -6,8 +6,9 @@ queue's setting, unless the field says otherwise.
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
 
+from flo.wire.messages.named_tuple import NamedTuple
 from flo.wire.messages.outcomes import KEEPS_NONE, DeliveryOutcome, RetryBackoff, SettleResult
 
 DELIVERY_LEASE = 0

@@ -7,9 +7,10 @@ UTF-8 text. Times are unix milliseconds of the partition, and 0 where there is n
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, TypeAlias
 
 from flo.wire.messages.kv_ranges import KvRanges, KvRangesRead
+from flo.wire.messages.named_tuple import NamedTuple
 from flo.wire.messages.run_rules import FunctionRunSettings as FunctionRunSettings
 from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.messages.run_tags import tags_in

@@ -6,7 +6,9 @@ the wire has passed the protocol's limits.
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
+
+from flo.wire.messages.named_tuple import NamedTuple
 
 READ_LIMIT_DEFAULT = 100
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
+
+from flo.wire.messages.named_tuple import NamedTuple
 
 # The states of a worker.
 ACTIVE: Final = 0

@@ -5,7 +5,9 @@ Here a `run` is text: an id, or the name that its caller gave it. An empty `vers
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
+
+from flo.wire.messages.named_tuple import NamedTuple
 
 STATUSES: Final = ("pending", "running", "waiting", "completed", "failed", "cancelled", "timed_out")
 """A status is sent as its index, or as its name."""
