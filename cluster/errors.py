@@ -50,3 +50,11 @@ class ConfigError(ValueError):
     def __init__(self, problem: str, *settings: str) -> None:
         super().__init__(problem)
         self.settings = settings
+
+
+def cannot_load(feature: str) -> str:
+    """The message for a feature whose import at its first use has failed."""
+    return (
+        f"the node cannot load {feature}; its log has the cause. If its installation was replaced "
+        "or deleted, restart the node"
+    )

@@ -20,6 +20,7 @@ from cluster.config.node import NO_ADDRESS
 from cluster.control.address_book import AddressBook
 from cluster.control.admission import own_identity
 from cluster.control.devices import NodeEnvironment
+from cluster.control.keyring import load_cipher
 from cluster.control.topology import Topology
 from cluster.engine.host.api_port import ApiPort
 from cluster.engine.host.assignments import AssignmentTracker
@@ -137,6 +138,9 @@ class NodeCore:
 
     def _open(self, loss: str = "") -> None:
         config = self._given_config
+        is_lone = self._owner_socket is not None and not config.peer_listen.port
+        if not is_lone or config.secret or config.encryption_key:
+            load_cipher()  # Later, the import would delay heartbeats.
         try:
             self._data = open_data(config, loss)
         except DataDamagedError as error:

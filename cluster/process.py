@@ -76,6 +76,9 @@ def run(
     if signals is None:
         with StopSignals() as own:
             return run(config, command, own, notify, embedding)
+    # Imports leave little garbage, so the collector need never visit their objects.
+    gc.freeze()
+    gc.enable()
     faulthandler.disable()  # `CrashFile` takes it over.
     ignore_write_errors(sys.stdout)
     ignore_write_errors(sys.stderr)

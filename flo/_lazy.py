@@ -29,3 +29,13 @@ def lazy_attributes(
         return sorted({*namespace, *sources})
 
     return get_attribute, list_attributes
+
+
+def import_without(module: str, optional: str) -> None:
+    """Imports `module` as if its `optional` dependency were missing, unless that is loaded."""
+    if optional not in sys.modules:
+        sys.modules[optional] = None  # type: ignore[assignment]
+        try:
+            import_module(module)
+        finally:
+            del sys.modules[optional]

@@ -24,9 +24,11 @@ from typing import ClassVar, Literal, TypeAlias, TypeVar
 
 from flo._util.durations import amount_of
 from flo._util.retry_after import RETRY_AFTER_MS_MAX, date_of
+from flo._util.status_codes import VERSION, StatusCode
 from flo.argument_types import Duration
-from flo.types import TABLE_HASH, VERSION, Ran, Reason, StatusCode
+from flo.wire.frames import TABLE_HASH
 from flo.wire.phrases import STEP_FAILED
+from flo.wire.status import Ran, Reason
 
 Outcome: TypeAlias = Literal["not_applied", "unknown"]
 

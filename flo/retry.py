@@ -8,7 +8,7 @@ from typing import cast
 from flo._validation.checks import number_of
 from flo.argument_types import Duration
 from flo.exceptions import OverloadedError, UnavailableError, ValidationError
-from flo.types import Ran
+from flo.wire.status import Ran
 
 _DOUBLINGS_MAX = 30
 

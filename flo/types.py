@@ -14,6 +14,8 @@ from typing import Generic, TypeVar
 
 from flo._util.counters import MayCount
 from flo._util.op_codes import OpCode as OpCode
+from flo._util.status_codes import VERSION as VERSION
+from flo._util.status_codes import StatusCode as StatusCode
 from flo.action_types import ActionDeleteOptions as ActionDeleteOptions
 from flo.action_types import ActionInfo as ActionInfo
 from flo.action_types import ActionInvokeOptions as ActionInvokeOptions
@@ -118,7 +120,6 @@ from flo.workflow_types import WorkflowSyncResult as WorkflowSyncResult
 T = TypeVar("T")
 
 # Names of the official client, with the values of this one.
-VERSION = 2
 HEADER_SIZE = HEADER_BYTES
 MAX_NAMESPACE_SIZE = NAMESPACE_BYTES_MAX
 # Includes the namespace, which is stored with the key.
@@ -129,58 +130,6 @@ MAX_VALUE_SIZE = 16 << 20
 MAX_KV_VALUE_SIZE = V2_VALUE_BYTES_MAX
 MAX_WAIT_MS = WAIT_MS_MAX
 MAX_BLOCK_MS = WAIT_MS_MAX
-
-
-class StatusCode(IntEnum):
-    """The status byte of a response. An unlisted number n is named `UNKNOWN_n`."""
-
-    OK = 0
-    ERROR_GENERIC = 1
-    NOT_FOUND = 2
-    BAD_REQUEST = 3
-    CROSS_CORE_TRANSACTION = 4
-    NO_ACTIVE_TRANSACTION = 5
-    GROUP_LOCKED = 6
-    UNAUTHORIZED = 7
-    CONFLICT = 8
-    INTERNAL_ERROR = 9
-    OVERLOADED = 10
-    RATE_LIMITED = 11
-    UNAVAILABLE = 12
-
-    @classmethod
-    def _missing_(cls, value: object) -> "StatusCode | None":
-        if not isinstance(value, int) or not 0 <= value <= 255:
-            return None
-        unknown = int.__new__(cls, value)
-        unknown._name_ = f"UNKNOWN_{value}"
-        unknown._value_ = value
-        return unknown
-
-    def __reduce_ex__(self, protocol: object) -> tuple[type["StatusCode"], tuple[int]]:
-        # By number: copying by name would fail for unknown ones.
-        return type(self), (int(self),)
-
-    def message(self) -> str:
-        """Returns a description of the status, for responses without a message."""
-        return _STATUS_MESSAGES.get(self, f"Unknown status {int(self)}")
-
-
-_STATUS_MESSAGES = {
-    StatusCode.OK: "OK",
-    StatusCode.ERROR_GENERIC: "Generic error",
-    StatusCode.NOT_FOUND: "Not found",
-    StatusCode.BAD_REQUEST: "Bad request",
-    StatusCode.CROSS_CORE_TRANSACTION: "The transaction would span partitions",
-    StatusCode.NO_ACTIVE_TRANSACTION: "No such transaction is open",
-    StatusCode.GROUP_LOCKED: "The consumer group is locked",
-    StatusCode.UNAUTHORIZED: "Unauthorized",
-    StatusCode.CONFLICT: "Conflict",
-    StatusCode.INTERNAL_ERROR: "Internal server error",
-    StatusCode.OVERLOADED: "Server overloaded",
-    StatusCode.RATE_LIMITED: "Request rate limit exceeded",
-    StatusCode.UNAVAILABLE: "Unavailable: no leader, or the partition accepts no writes",
-}
 
 
 class WaitFor(IntEnum):

@@ -20,14 +20,15 @@ import hmac
 import os
 from codecs import BOM_UTF8
 from collections.abc import Callable, Iterable
+from functools import cache
 from pathlib import Path
-from typing import cast
-
-from cryptography.exceptions import InvalidTag
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from typing import TYPE_CHECKING, cast
 
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed, write_sealed
 from flo._util.key_files import accepted_secrets, key_lines, legacy_key_lines, legacy_secret_lines
+
+if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from flo._util.system import sync_file
 
 FILE = "keyring.json"
@@ -126,9 +127,10 @@ class Keyring:
         if not _is_whole(sealed) or head not in self._keys:
             return None
         nonce, data = rest[:_NONCE_BYTES], rest[_NONCE_BYTES:]
+        cipher, invalid_tag = load_cipher()
         try:
-            return AESGCM(self._keys[head]).decrypt(nonce, data, _bound(head, namespace, name))
-        except InvalidTag:
+            return cipher(self._keys[head]).decrypt(nonce, data, _bound(head, namespace, name))
+        except invalid_tag:
             return None
 
     def wrap(self, key: bytes) -> tuple[bytes, bytes]:
@@ -149,9 +151,19 @@ class Keyring:
                     heads.append(_head_of(key))
 
 
+@cache
+def load_cipher() -> "tuple[type[AESGCM], type[Exception]]":
+    """AES-GCM and its error. The library takes 6 MiB, which most lone nodes never need."""
+    from cryptography.exceptions import InvalidTag
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+    return AESGCM, InvalidTag
+
+
 def _seal(key: bytes, namespace: bytes, name: bytes, value: bytes) -> bytes:
     head, nonce = _head_of(key), os.urandom(_NONCE_BYTES)
-    return head + nonce + AESGCM(key).encrypt(nonce, value, _bound(head, namespace, name))
+    cipher, _ = load_cipher()
+    return head + nonce + cipher(key).encrypt(nonce, value, _bound(head, namespace, name))
 
 
 def _wrap(key: bytes, outer: bytes) -> tuple[bytes, bytes]:

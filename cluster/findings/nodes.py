@@ -1,7 +1,5 @@
 """Findings about nodes: their connections, clocks and releases."""
 
-from statistics import median_low
-
 from cluster.findings.cluster_view import ClusterView
 from cluster.findings.rows import FindingDetails, listed
 
@@ -91,7 +89,8 @@ def clocks(known: ClusterView) -> list[FindingDetails]:
     if not there:
         return []
     # The lower one of two clocks counts as right: a clock that is ahead does more harm.
-    usual = median_low({each.machine or each.node: each.ahead_ms for each in there}.values())
+    offsets = sorted({each.machine or each.node: each.ahead_ms for each in there}.values())
+    usual = offsets[(len(offsets) - 1) // 2]
     return [
         FindingDetails(
             f"the clock of node {each.node} is {_distance(each.ahead_ms - usual)} the others",

@@ -8,6 +8,8 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final, cast
 
+from cluster.control.keyring import load_cipher
+from cluster.errors import cannot_load
 from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.services.multi_step import MultiStepExecution, ask
 from cluster.storage.sealed_files import DataDirectoryError
@@ -51,13 +53,19 @@ class SecretCalls:
         self._wrap_at = 0.0
 
     def seal(self, asked: ClientRequest, done: DoneCallback) -> None:
-        self.wrap_retired()
-        script = self._seal(cast(SecretEncrypt, asked.body))
-        MultiStepExecution(self._relay, asked, self._timeout_s, done).begin(script)
+        self._run(self._seal(cast(SecretEncrypt, asked.body)), asked, done)
 
     def open(self, asked: ClientRequest, done: DoneCallback) -> None:
+        self._run(self._open(cast(SecretDecrypt, asked.body)), asked, done)
+
+    def _run(self, script: Script[Answer], asked: ClientRequest, done: DoneCallback) -> None:
+        try:
+            load_cipher()
+        except (ImportError, OSError):
+            logger.exception("cannot import cryptography")
+            done(_failure(cannot_load("the cipher for secrets")))
+            return
         self.wrap_retired()
-        script = self._open(cast(SecretDecrypt, asked.body))
         MultiStepExecution(self._relay, asked, self._timeout_s, done).begin(script)
 
     def wrap_retired(self) -> None:

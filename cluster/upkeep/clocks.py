@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import deque
-from statistics import median_low
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 if TYPE_CHECKING:
@@ -136,7 +135,7 @@ class ClockSkewMonitor:
         """Finds the clocks that most others disagree with."""
         offsets = {self._node_id: 0, **self._peers.offsets_ms}
         by_machine = {self.machine_ids.get(node, node): each for node, each in offsets.items()}
-        middle = median_low(by_machine.values())
+        middle = sorted(by_machine.values())[(len(by_machine) - 1) // 2]
         wrong = {
             node_id: offset - middle
             for node_id, offset in offsets.items()

@@ -5,11 +5,13 @@ import logging
 from collections.abc import Awaitable, Callable
 from math import inf
 from time import monotonic
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
-from flo._rpc.caller import RpcCaller
 from flo.exceptions import FloError
 from flo.retry import RetryPolicy
+
+if TYPE_CHECKING:
+    from flo._rpc.caller import RpcCaller
 
 PAUSES = RetryPolicy(initial_backoff_ms=50, max_backoff_ms=2_000)
 EAGER_PAUSES = RetryPolicy(initial_backoff_ms=50, max_backoff_ms=200)
@@ -21,7 +23,7 @@ _T = TypeVar("_T")
 
 
 async def persist(
-    caller: Callable[[], RpcCaller], call: Callable[[], Awaitable[_T]], until: float = inf
+    caller: Callable[[], "RpcCaller"], call: Callable[[], Awaitable[_T]], until: float = inf
 ) -> _T:
     """Returns the call's result, after as many attempts as it takes, or as begin before `until` on
     the monotonic clock.

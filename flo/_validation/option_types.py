@@ -12,18 +12,17 @@ from types import NoneType, UnionType
 from typing import NamedTuple, TypeAlias, Union, cast, get_args, get_origin, get_type_hints
 
 from flo.exceptions import ValidationError
-from flo.stream_types import StreamID
 
 _IGNORED = {"routing_key"}
 _LENIENT: dict[type, str] = {int: "__index__", bool: "__bool__"}
 """The method that makes a value of another type as good."""
 _BYTES = (bytes, bytearray, memoryview)
-_SHOWN: dict[type, str] = {
-    int: "an int",
-    bool: "True or False",
-    str: "a str",
-    bytes: "bytes",
-    StreamID: "a StreamID, such as record.id or StreamID.parse('1700000000000-0')",
+_SHOWN = {
+    "int": "an int",
+    "bool": "True or False",
+    "str": "a str",
+    "bytes": "bytes",
+    "StreamID": "a StreamID, such as record.id or StreamID.parse('1700000000000-0')",
 }
 
 _Kinds: TypeAlias = tuple[type, ...]
@@ -42,7 +41,7 @@ def check_types(options: object) -> None:
     for name, exact, kinds in _fields_of(cast(Hashable, type(options))):
         value = getattr(options, name)
         if type(value) not in exact and not any(_takes(kind, value) for kind in kinds):
-            wanted = " or ".join(_SHOWN.get(kind, f"a {kind.__name__}") for kind in kinds)
+            wanted = " or ".join(_SHOWN.get(kind.__name__, f"a {kind.__name__}") for kind in kinds)
             raise ValidationError(f"{name} of {value!r}: expected {wanted}")
 
 

@@ -6,6 +6,7 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from cluster.errors import cannot_load
 from cluster.protocols.connection import ConnectionInfo, address_of, enter, text_of
 from cluster.protocols.http.caller import HttpCaller
 from cluster.protocols.http.exchange import Exchange
@@ -40,7 +41,7 @@ class ServerContext(Protocol):
         """None until it is loaded."""
         ...
 
-    async def load(self) -> Callable[..., Awaitable[None]]: ...
+    async def load(self) -> Callable[..., Awaitable[None]] | None: ...
 
     def date_line(self) -> bytes: ...
 
@@ -224,6 +225,10 @@ class HttpConnection(asyncio.BufferedProtocol):
         has_failed = False
         try:
             app = self._site.app or await self._site.load()
+            if app is None:
+                self._release()
+                self.refuse(problem(500, "internal", cannot_load("the HTTP API")))
+                return
             if request.is_websocket:
                 self._release()
                 self._site.upgrade(self, request)

@@ -8,8 +8,8 @@ from typing import NamedTuple, ParamSpec, TypeVar
 
 import click
 
+import flo
 from flo._util.durations import amount_of, rounded
-from flo.stream_types import StreamID
 from flo.wire.limits import TTL_MS_MAX, WAIT_MS_MAX
 
 _C = TypeVar("_C", bound=Callable[..., object])
@@ -166,7 +166,7 @@ limit_option = click.option(
 class StartPosition(NamedTuple):
     """The start of a read: an id, only new records (`tail`), or the first record."""
 
-    place: StreamID | None = None
+    place: "flo.StreamID | None" = None
     tail: bool = False
 
 
@@ -177,22 +177,26 @@ def start(_ctx: click.Context, _param: click.Parameter, value: str | None) -> St
     return StartPosition(None if value is None else _stream_id(value))
 
 
-def first_id(_ctx: click.Context, _param: click.Parameter, value: str | None) -> StreamID | None:
+def first_id(
+    _ctx: click.Context, _param: click.Parameter, value: str | None
+) -> "flo.StreamID | None":
     """Parses an id; a time alone means its first one."""
     return None if value is None else _stream_id(value)
 
 
-def last_id(_ctx: click.Context, _param: click.Parameter, value: str | None) -> StreamID | None:
+def last_id(
+    _ctx: click.Context, _param: click.Parameter, value: str | None
+) -> "flo.StreamID | None":
     """Parses an inclusive end; a time alone means its last id."""
     if value is None:
         return None
     place = _stream_id(value)
-    return place if "-" in value else StreamID(place.timestamp_ms, _U64_MAX)
+    return place if "-" in value else flo.StreamID(place.timestamp_ms, _U64_MAX)
 
 
 def stream_ids(
     _ctx: click.Context, _param: click.Parameter, values: tuple[str, ...]
-) -> list[StreamID]:
+) -> "list[flo.StreamID]":
     """Parses ids of records."""
     return [_stream_id(value) for value in values]
 
@@ -210,9 +214,9 @@ def headers(
     return found or None
 
 
-def _stream_id(text: str) -> StreamID:
+def _stream_id(text: str) -> "flo.StreamID":
     try:
-        place = StreamID.parse(text)
+        place = flo.StreamID.parse(text)
     except ValueError as error:
         raise click.BadParameter(str(error)) from error
     if not (0 <= place.timestamp_ms <= _U64_MAX and 0 <= place.sequence <= _U64_MAX):

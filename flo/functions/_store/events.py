@@ -21,7 +21,6 @@ from flo.functions._store.followers import (
     position_of,
     set_entry,
 )
-from flo.functions.run_types import Emitted
 from flo.wire.limits import READ_LIMIT_MAX
 from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import EVENTS, KEEP_S, KEPT_S, TOPICS, system_key
@@ -42,6 +41,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from flo.functions._store.gateway import Gateway
+    from flo.functions.run_types import Emitted
 
 KEY_KEEP_MS = 86_400_000
 TRIGGERS = system_key(EVENTS, b"triggers")
@@ -183,6 +183,8 @@ class EventLog:
         `sift` decides the starts that have filters. Without it the engine does so later, and the
         answer leaves them out.
         """
+        from flo.functions.run_types import Emitted  # Nodes import this module, but never emit.
+
         key = system_key(EVENTS, f"key/{event.name} {event.key}".encode())
 
         def remember(started: Event) -> tuple[SystemKeyChange, ...]:

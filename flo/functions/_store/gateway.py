@@ -6,11 +6,9 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import cached_property, lru_cache
 from math import inf
 from os import urandom
-from typing import Any, Protocol, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar, cast
 
-from flo._rpc.caller import RpcCaller
 from flo._rpc.retry_loop import persist
-from flo._rpc.tracing import CallTracer
 from flo._validation.checks import within
 from flo._validation.names import encode_key
 from flo.argument_types import Duration
@@ -39,6 +37,10 @@ from flo.wire.run_terms import (
     RunState,
 )
 from flo.wire.status import Ran, Reason
+
+if TYPE_CHECKING:
+    from flo._rpc.caller import RpcCaller
+    from flo._rpc.tracing import CallTracer
 
 BLOCK_MS = 30_000
 """How long one blocking request waits before it is repeated."""
@@ -96,7 +98,7 @@ def short_error(run: wire.RunDetails) -> bytes:
 class Gateway:
     """The way to the cluster; `flo.testing` has one without a server."""
 
-    def __init__(self, caller: Callable[[], RpcCaller], namespace: bytes) -> None:
+    def __init__(self, caller: Callable[[], "RpcCaller"], namespace: bytes) -> None:
         self._caller = caller
         self.namespace = namespace
         self._defined: set[tuple[bytes, int]] = set()
@@ -107,7 +109,7 @@ class Gateway:
         return self._caller().partition_count
 
     @property
-    def tracer(self) -> CallTracer | None:
+    def tracer(self) -> "CallTracer | None":
         return self._caller().tracer
 
     @cached_property
