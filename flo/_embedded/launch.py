@@ -16,8 +16,12 @@ from flo._util.forks import forget, keep_from_children
 from flo._util.system import sync_folder
 from flo._util.unix_sockets import bind_private, connect_private
 
-_PROGRAM = "import sys; sys.path += sys.argv[3:]; import flo.cli.embedded.__main__ as m; m.main()"
-"""The opener's path comes last: it finds a Flo that is not installed, but hides no module."""
+_PROGRAM = (
+    "import gc, sys; gc.disable(); sys.path += sys.argv[3:]; "
+    "import flo.cli.embedded.__main__ as m; m.main()"
+)
+"""The opener's path comes last: it finds a Flo that is not installed, but hides no module.
+`cluster.process.run` enables the garbage collector after the imports."""
 _NO_DATA = "it has no data yet. Check the path, or first open it in a program with FloClient.open"
 _LOCK_POLL_S = 0.01
 _LOG_END_BYTES = 4096

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from flo._embedded.protocol import FOLDER
+from flo._lazy import import_without
 from flo._util.shutdown import StopSignals
 from flo.cli.common.output import need_server
 from flo.cli.config.errors import ConfigurationError
@@ -37,6 +38,7 @@ def _run(directory: Path, listener: socket.socket) -> int:
         threading.Thread(target=server.run, name="flo openers", daemon=True).start()
         settings = server.settings.result()
         need_server()
+        import_without("pysyncobj", "cryptography")  # It is for a transport that Flo replaces.
         from cluster.process import run
         from cluster.util.log_lines import log_to_stderr
 
