@@ -3,7 +3,11 @@
 import re
 import subprocess
 import sys
+from pathlib import Path
 
+import pytest
+
+import flo
 from tests.support.processes import child_environment
 
 
@@ -19,3 +23,14 @@ def test_every_figure_is_measured(tmp_path):
     assert len(re.findall(r"\d MiB$", printed, re.MULTILINE)) == 4
     assert len(re.findall(r" [13]( +[1-9][\d,]*){2}$", printed, re.MULTILINE)) == 10
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.nightly
+def test_the_cost_of_a_start_is_measured(tmp_path):
+    tree = Path(flo.__file__).parents[1]
+    printed = subprocess.check_output(
+        [sys.executable, "-m", "bench.embedded.start_cost", tree, "--rounds", "1"],
+        env=child_environment(TMPDIR=str(tmp_path)),
+        text=True,
+    )
+    assert len(re.findall(r" [1-9][\d.]* \(1.00\)$", printed, re.MULTILINE)) == 6
