@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 import flo
+from bench.embedded import start_cost
 from tests.support.processes import child_environment
 
 
@@ -29,7 +30,7 @@ def test_every_figure_is_measured(tmp_path):
 def test_the_cost_of_a_start_is_measured(tmp_path):
     tree = Path(flo.__file__).parents[1]
     printed = subprocess.check_output(
-        [sys.executable, "-m", "bench.embedded.start_cost", tree, "--rounds", "1"],
+        [sys.executable, "-m", start_cost.__name__, tree, "--rounds", "1"],
         env=child_environment(TMPDIR=str(tmp_path)),
         text=True,
     )
