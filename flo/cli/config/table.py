@@ -394,7 +394,8 @@ _WAL = (
         ValueType.BYTES,
         32 * _MIB,
         "Size of a new log segment. Larger segments rotate less often, but take longer to read "
-        "at startup. The default shrinks on a volume below 2 GiB.",
+        "at startup. The default shrinks on a volume below 2 GiB, and otherwise "
+        "begins with one segment of 2 MiB.",
         least=8 * _MIB,
         most=1 << 30,
     ),
