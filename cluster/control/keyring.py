@@ -26,10 +26,10 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed, write_sealed
 from flo._util.key_files import accepted_secrets, key_lines, legacy_key_lines, legacy_secret_lines
+from flo._util.system import sync_file
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from flo._util.system import sync_file
 
 FILE = "keyring.json"
 

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 import flo
-from bench.embedded import start_cost
+from bench.embedded import blocking, start_cost
+from tests.support.prerequisites import require_program
 from tests.support.processes import child_environment
 
 
@@ -35,3 +36,13 @@ def test_the_cost_of_a_start_is_measured(tmp_path):
         text=True,
     )
     assert len(re.findall(r" [1-9][\d.]* \(1.00\)$", printed, re.MULTILINE)) == 6
+
+
+def test_blocking_calls_are_compared_with_redis(tmp_path):
+    require_program("redis-server")
+    printed = subprocess.check_output(
+        [sys.executable, "-m", blocking.__name__, "--rounds", "1"],
+        env=child_environment(TMPDIR=str(tmp_path)),
+        text=True,
+    )
+    assert len(re.findall(r"^(get|put) +[18]( +[\d,.]+){3}$", printed, re.MULTILINE)) == 4

@@ -3,7 +3,6 @@
 import inspect
 from datetime import timedelta
 from typing import get_args
-from unittest.mock import Mock
 
 import pytest
 
@@ -38,7 +37,7 @@ class SentError(Exception):
 
 
 class Recorder:
-    kept = Mock()
+    kept = ()
 
     def partition_of(self, *_):
         return 0
