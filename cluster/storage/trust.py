@@ -176,7 +176,7 @@ class IntegrityMarkers:
             if same_boot:
                 why = self._lost_writes()
             elif boot is None:
-                why = "the state is not trusted after damage or a disk failure"
+                why = "the state is not trusted after damage or a disk failure, or an early reboot"
             elif self._boot_id is None:
                 why = "not stopped cleanly, and the boot id cannot be read to rule out a reboot"
                 self.lacked_boot_id = True
