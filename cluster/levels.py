@@ -348,6 +348,9 @@ EXCUSED_LEASES: Final = 21
 COMMIT_CONDITIONS: Final = 21
 """From this level on a commit can have conditions beside the versions of keys."""
 
+ROLLBACK_OUTCOMES: Final = 21
+"""From this level on a rollback has an outcome, outlasts a second cancel, and can be continued."""
+
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15
 """In the number of a LEVEL entry: the cluster is new, and gets the defaults of the level."""

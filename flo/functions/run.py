@@ -57,6 +57,8 @@ _EVENT_PAUSES_S = (*_ARRIVAL_PAUSES_S, *[0.5] * 120)
 """The start of an event's run also needs an engine, which may have to start first."""
 
 _T = TypeVar("_T")
+_UNKNOWN_ORDER = (Reason.UNKNOWN_OP, Reason.OUT_OF_RANGE, Reason.MALFORMED)
+_NO_ROLL_BACK = "continuing a rollback needs a cluster at level 21: finish the upgrade"
 _NO_MESSAGE_KEYS = (
     "a message with a key needs a cluster at level 20: finish the upgrade to 0.18.0, or send it "
     "without a key"
@@ -253,30 +255,63 @@ class Run(Generic[Out]):
                 error.args = (_NO_MESSAGE_KEYS, *error.args[1:])
             raise
 
-    async def cancel(self, reason: str = "") -> bool:
+    async def cancel(self, reason: str = "", *, force: bool = False) -> bool:
         """Cancels the run, and the child runs for which no other run waits.
 
-        With `compensate_on_cancel` its compensations run first. A second cancel ends it at once.
+        With `compensate_on_cancel` its compensations run first. A further cancel stops them only
+        if one has failed, or has been executing for over a minute.
 
         Args:
             reason: Text to store with the cancellation.
+            force: End the run at once, and leave its rollback unfinished.
 
         Returns:
-            False if the run had already ended, otherwise True.
+            False if the run had already ended or its rollback goes on, otherwise True.
 
         Example:
             run = await client.start(greet, "Ada", delay="1h")
             print(await run.cancel("not needed"))  # True
         """
-        return await self._order(
-            RunControlAction.CANCEL, data=encode_text(reason, "reason")[:TEXT_BYTES_MAX]
-        )
+        data = encode_text(reason, "reason")[:TEXT_BYTES_MAX]
+        if not force:
+            return await self._order(RunControlAction.CANCEL, data=data)
+        try:
+            return await self._order(RunControlAction.FORCE_CANCEL, data=data)
+        except ServerError as error:
+            if error.reason not in _UNKNOWN_ORDER:
+                raise
+        # Below level 21 a second cancel ends any rollback.
+        return await self.cancel(reason) | await self.cancel(reason)
+
+    async def roll_back(self) -> bool:
+        """Continues an unfinished rollback: executes the compensations that have not completed.
+
+        It returns at once. The run then ends again, with its former state and error.
+
+        Returns:
+            False if the run has no unfinished rollback.
+
+        Raises:
+            ServerError: The cluster is below level 21.
+
+        Example:
+            for status in await client.runs.list(states=["failed", "cancelled"]):
+                if status.rollback == "unfinished":
+                    await client.runs.get(status.id).roll_back()
+        """
+        try:
+            return await self._order(RunControlAction.ROLL_BACK)
+        except ServerError as error:
+            if error.reason in _UNKNOWN_ORDER:
+                error.args = (_NO_ROLL_BACK, *error.args[1:])
+            raise
 
     async def retry(self, from_step: int | None = None) -> bool:
         """Restarts an ended run, reusing the results of its successful steps.
 
         A failed step is also kept if a successful one followed it: pass its number to repeat it.
-        After a rollback by compensations, no step is kept.
+        After a rollback by compensations, no step is kept. With `compensate_on_cancel` an
+        unfinished rollback is continued first, and the run restarts only if that finishes.
 
         Args:
             from_step: Repeat the step with this number, and all later ones.

@@ -55,6 +55,12 @@ class RunInfo:
     """Why no live worker can take the ready run, if its labels are the cause. Only `Run.status`
     looks at the workers; elsewhere it is None.
     """
+    rollback: Literal["running", "finished", "unfinished"] | None = None
+    """The state of the run's rollback, if it has one. `Run.roll_back` continues an unfinished one.
+    Always None in a cluster below level 21.
+    """
+    not_undone: str | None = None
+    """What an unfinished rollback has left, a line for each. `runs.list` truncates the text."""
 
     @property
     def ended(self) -> bool:

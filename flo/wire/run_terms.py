@@ -177,6 +177,10 @@ class RunControlAction(IntEnum):
     """Removes an ended run at once. Level 11."""
     UNBLOCK = 7
     """Makes a blocked run ready, at first only for the worker that `data` names. Level 15."""
+    FORCE_CANCEL = 8
+    """Ends a run at once, and leaves its rollback unfinished. Level 21."""
+    ROLL_BACK = 9
+    """Continues the unfinished rollback of an ended run. Level 21."""
 
 
 class CrashedRunFilter(IntEnum):

@@ -13,6 +13,7 @@ from cluster.levels import (
     KEYED_APPENDS,
     LARGE_RUNS,
     ORIGINS,
+    ROLLBACK_OUTCOMES,
     RUNS,
     WITHDRAWN_CALLS,
 )
@@ -235,7 +236,7 @@ def _is_late(step: int | None) -> bool:
 
 def level_of_order(command: Fields) -> int:
     order, step = command[layouts.ORDER_ORDER_AT], command[layouts.ORDER_STEP_AT]
-    return LARGE_RUNS if _is_late(step) else _level_of(order)
+    return max(LARGE_RUNS if _is_late(step) else RUNS, _level_of(order))
 
 
 def level_of_event(command: Fields) -> int:
@@ -243,6 +244,8 @@ def level_of_event(command: Fields) -> int:
 
 
 def _level_of(order: int) -> int:
+    if order > RunControlAction.UNBLOCK:
+        return ROLLBACK_OUTCOMES
     return (
         DEPLOYS
         if order > RunControlAction.DELETE

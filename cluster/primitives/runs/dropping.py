@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.levels import LARGE_RUNS
-from cluster.primitives.runs import rows, steps
+from cluster.primitives.runs import rollbacks, rows, steps
 from cluster.primitives.runs.record import LARGE, Run
+from flo.wire.messages.run_sagas import UNDO
 from flo.wire.run_terms import RUN_BYTES_MAX, WAITS_MAX, StepStatus
 
 if TYPE_CHECKING:
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 _FAILED: Final = int(StepStatus.FAILED)
 _CUT: Final = int(StepStatus.CUT)
 _DROPPED: Final = int(StepStatus.DROPPED)
+_UNFINISHED: Final = b"@unfinished"
 _TAIL_STEPS: Final = 2 * WAITS_MAX
 """More than a map begins after one of its calls has failed."""
 
@@ -49,10 +51,29 @@ def drop_steps(context: Context, run: Run, first: int) -> None:
                 if step.began_ms > latest_ms:
                     latest_ms, latest_map = step.began_ms, of_map
         if is_dropped:
-            step.status = _DROPPED
-            step.write(context.txn, run)
-            if run.size_class == LARGE:
-                rows.delete(context.txn, run, rows.UNSUCCESSFUL + rows.encode_step(step.number))
+            _drop(context, run, step)
+
+
+def drop_failed_undos(context: Context, run: Run) -> None:
+    """Opens an unfinished rollback again. Its last step gets another id, since workers of every
+    release take even a dropped `ROLLED_BACK` for the sign of a retry."""
+    context.posts.room -= steps.STEP_COST * run.steps
+    last = rollbacks.end_step(context.txn, run)
+    if last is not None:
+        run.nbytes += len(_UNFINISHED) - len(last.id)
+        last.id = _UNFINISHED
+        _drop(context, run, last)
+    for step in _candidates(context, run, run.steps):
+        context.yield_points.step()
+        if step.id.startswith(UNDO) and (step.status == _FAILED or step.kind == steps.TRY):
+            _drop(context, run, step)
+
+
+def _drop(context: Context, run: Run, step: steps.Step) -> None:
+    step.status = _DROPPED
+    step.write(context.txn, run)
+    if run.size_class == LARGE:
+        rows.delete(context.txn, run, rows.UNSUCCESSFUL + rows.encode_step(step.number))
 
 
 def _map_of(step_id: bytes) -> bytes:

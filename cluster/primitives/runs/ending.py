@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import event_listeners, flow_control, options, rows, stopped_code
+from cluster.primitives.runs import (
+    event_listeners,
+    flow_control,
+    options,
+    rollbacks,
+    rows,
+    stopped_code,
+)
 from cluster.primitives.runs.hints import FAILURES_MIN
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import ENDED, fence, function_of, move, note, save
@@ -12,6 +19,7 @@ from cluster.primitives.runs.record import COMPLETED, FAILED, TIMED_OUT, Run
 from cluster.primitives.runs.refusals import state_name
 from cluster.primitives.runs.steps import DONE, end_first_wait
 from flo.wire.messages.run_ids import ID_BYTES
+from flo.wire.messages.run_sagas import RUNNING, UNFINISHED
 from flo.wire.run_terms import TEXT_BYTES_MAX, StepStatus
 
 if TYPE_CHECKING:
@@ -41,6 +49,9 @@ def finish(context: Context, run: Run, state: int, output: bytes, outcome: bytes
     run.ended_ms, run.due_ms = context.stamp_ms, context.stamp_ms + keep_ms if keep_ms else 0
     run.paused = run.suspect = False
     run.cached = b""
+    if run.rollback == RUNNING or (run.rollback and rollbacks.not_undone(context.txn, run)):
+        run.rollback, run.restarts = UNFINISHED, False
+        context.hints.add(run)
     if state == COMPLETED:
         rows.put(context.txn, run, rows.END, (output, outcome or _SUCCESS, b""))
     else:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster.levels import TAGS
 from cluster.primitives.objects import read_object
-from cluster.primitives.runs import refusals, rows, tags
+from cluster.primitives.runs import refusals, rollbacks, rows, tags
 from cluster.primitives.runs.failed_steps import step_error
 from cluster.primitives.runs.functions import Function, decode_function, function_key
 from cluster.primitives.runs.layouts import ARG_SEARCH_LABELS_AT, ARG_SEARCH_TAGS_AT
@@ -19,6 +19,7 @@ from cluster.state.fields import ROW_KEY_AT
 from cluster.state.store import Table
 from flo.wire.limits import cut_text
 from flo.wire.messages.run import bytes_of_origin
+from flo.wire.messages.run_sagas import UNFINISHED
 from flo.wire.messages.run_tags import tags_in
 from flo.wire.run_terms import OF_BLOCKED, SHORT_ERROR_BYTES_MAX
 from flo.wire.status import Reason
@@ -70,6 +71,12 @@ class _RunPageBuilder:
                 key, headers, _ = origin
                 details = (key, self._short_error(run), tags_in(headers))
                 self._room -= len(details[0]) + len(details[1]) + sum(map(len, details[2]))
+        if run.rollback:
+            is_wanted = self._detailed and run.rollback == UNFINISHED
+            left = rollbacks.not_undone(self.txn, run) if is_wanted else b""
+            left = cut_text(left, SHORT_ERROR_BYTES_MAX)
+            details = (*(details or (b"", b"", ())), run.rollback, left)
+            self._room -= len(left)
         self.found.append(summary_of(run) + details)
         self._room -= len(run.blocked)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from cluster.levels import ROLLBACK_OUTCOMES
 from cluster.primitives.runs import (
     blocking,
     clock,
@@ -11,11 +12,12 @@ from cluster.primitives.runs import (
     flow_control,
     lanes,
     refusals,
+    rollbacks,
     rows,
     steps,
     stopping,
 )
-from cluster.primitives.runs.dropping import drop_steps
+from cluster.primitives.runs.dropping import drop_failed_undos, drop_steps
 from cluster.primitives.runs.moves import (
     enlist,
     fence,
@@ -45,6 +47,7 @@ from flo.wire.messages.run_edits import (
     bytes_of_edited,
     encode_edited,
 )
+from flo.wire.messages.run_sagas import COMPENSATES, RUNNING, UNFINISHED, SagaAbortState
 from flo.wire.phrases import STEP_PATCHED
 from flo.wire.run_terms import DATA_BYTES_MAX, NAME_BYTES_MAX, RunControlAction, StepStatus
 
@@ -62,6 +65,12 @@ def order(context: Context, command: Fields) -> Result:
     run.cached = b""  # Whatever an order changes, a replay sees it.
     if what == RunControlAction.RETRY:
         return _retry(context, run, number)
+    if what == RunControlAction.ROLL_BACK:
+        if rollbacks.outcome_of(context.txn, run) != UNFINISHED:
+            return 0, False, run.state
+        return _refuse_unsettled(context, run) or _reopen(context, run, None, rolls_back=True)
+    if what in (RunControlAction.CANCEL, RunControlAction.FORCE_CANCEL):
+        return _cancel(context, run, data, is_forced=what == RunControlAction.FORCE_CANCEL)
     if what == RunControlAction.PATCH:
         return _patch(context, run, number, data)
     if what == RunControlAction.EDIT:
@@ -78,26 +87,39 @@ def order(context: Context, command: Fields) -> Result:
         return _unblock(
             context, run, data[:NAME_BYTES_MAX] if what == RunControlAction.UNBLOCK else b""
         )
-    if run.has_ended or (
-        what != RunControlAction.CANCEL and run.paused == (what == RunControlAction.PAUSE)
-    ):
+    if run.has_ended or run.paused == (what == RunControlAction.PAUSE):
         return 0, False, run.state
-    if what == RunControlAction.CANCEL:
-        note(context, run, b"cancelled", data)
-        stopping.stop(context, run, CANCELLED, data or b"the run was cancelled")
-    else:
-        function = function_of(context, run)
-        withdraw(context, function, run)
-        run.paused = not run.paused
-        enlist(context, function, run)
-        if run.paused:
-            flow_control.step_aside(context, run)
-        elif run.gate == OUTSIDE:
-            flow_control.come_back(context, function, run)
-        if run.blocked and not run.paused:
-            blocking.unblock(context, run)
-        note(context, run, b"paused" if run.paused else b"resumed")
+    function = function_of(context, run)
+    withdraw(context, function, run)
+    run.paused = not run.paused
+    enlist(context, function, run)
+    if run.paused:
+        flow_control.step_aside(context, run)
+    elif run.gate == OUTSIDE:
+        flow_control.come_back(context, function, run)
+    if run.blocked and not run.paused:
+        blocking.unblock(context, run)
+    note(context, run, b"paused" if run.paused else b"resumed")
+    save(context, run)
+    return 0, True, run.state
+
+
+def _cancel(context: Context, run: Run, reason: bytes, *, is_forced: bool) -> Result:
+    if run.has_ended:
+        return 0, False, run.state
+    error = reason or b"the run was cancelled"
+    if is_forced:
+        stopping.ask(context, run, CANCELLED, error)
+    elif run.restarts:
+        run.restarts = False
         save(context, run)
+        return 0, True, run.state
+    if context.level >= ROLLBACK_OUTCOMES and stopping.stop_of(context, run) is not None:
+        if not is_forced and not rollbacks.is_stuck(context.txn, run, context.stamp_ms):
+            return 0, False, run.state
+        run.rollback = RUNNING  # It may have begun at a lower level.
+    note(context, run, b"cancelled", reason)
+    stopping.stop(context, run, CANCELLED, error)
     return 0, True, run.state
 
 
@@ -133,6 +155,19 @@ def _retry(context: Context, run: Run, first: int | None) -> Result:
         return refusals.not_now(run, b"name the step from which it shall run again, 0 for all")
     if first and first >= run.steps:
         return refusals.no_step(run)
+    run.restarts = (
+        context.level >= ROLLBACK_OUTCOMES
+        and (
+            stopping.memo_of(context, run) == COMPENSATES
+            or stopping.stop_of(context, run) is not None
+        )
+        and rollbacks.outcome_of(context.txn, run) == UNFINISHED
+    )
+    return _reopen(context, run, first, rolls_back=run.restarts)
+
+
+def _reopen(context: Context, run: Run, first: int | None, *, rolls_back: bool) -> Result:
+    """Makes an ended run ready: for its code, or for the rest of its rollback."""
     txn, function = context.txn, function_of(context, run)
     birth = rows.need(txn, run, rows.BIRTH)
     data = rows.input_of(txn, run, birth)
@@ -141,17 +176,22 @@ def _retry(context: Context, run: Run, first: int | None) -> Result:
     if not demand:
         return refusals.TOO_MANY_DEMANDS
     run.demand = demand
-    stopping.forget(context, run)
-    drop_steps(context, run, run.steps if first is None else first)
     output, _, error = rows.need(txn, run, rows.END)
+    if rolls_back:
+        drop_failed_undos(context, run)
+        stopping.add_rollback(context, run, SagaAbortState(run.state, True, error))
+    else:
+        stopping.forget(context, run)
+        drop_steps(context, run, run.steps if first is None else first)
     note(context, run, b"retried", error or output)
     rows.delete(txn, run, rows.END)
     rows.delete(txn, run, rows.MESSAGE_KEYS)  # Dropped steps need their messages again.
-    run_ms = function.settings.run_ms
+    run_ms = 0 if rolls_back else function.settings.run_ms
     run.run_end_ms = context.stamp_ms + run_ms if run_ms else 0
     run.failures, run.ended_ms, run.only_called = 0, 0, False
     fence(context, run)
-    event_listeners.add_cancellers(txn, run, function.rules, data, labels)
+    if not rolls_back:
+        event_listeners.add_cancellers(txn, run, function.rules, data, labels)
     if flow_control.has_lanes(context, function.rules):
         run.lane, run.gate = lanes.key_of(function, data), PACED
         if run.attempt:

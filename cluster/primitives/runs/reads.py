@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.primitives.objects import scan_objects
-from cluster.primitives.runs import refusals, rows
+from cluster.primitives.runs import refusals, rollbacks, rows
 from cluster.primitives.runs.failed_steps import step_error
 from cluster.primitives.runs.functions import (
     NO_RULES,
@@ -21,6 +21,7 @@ from flo.wire.limits import cut_text
 from flo.wire.messages.run import INPUT_OMITTED
 from flo.wire.messages.run_memos import ARGUMENTS_NOTE, PAGE_NOTE
 from flo.wire.messages.run_rules import row_of_rules
+from flo.wire.messages.run_sagas import UNFINISHED
 from flo.wire.messages.run_tags import tags_in
 from flo.wire.run_terms import NOTES_MAX, SHORT_ERROR_BYTES_MAX, TEXT_BYTES_MAX
 
@@ -102,8 +103,13 @@ def get(view: ReadView, args: Sequence[Any]) -> Result:
     key, headers, scheduled_ms = birth[rows.ORIGIN_AT :] or rows.NO_ORIGIN
     summary: rows.Row = (*summary_of(run), key)
     error = cut_text(step_error(txn, run), TEXT_BYTES_MAX)
-    if headers or error:
+    has_later = run.rollback or run.stopped_task
+    if headers or error or has_later:
         summary = (*summary, cut_text(error, SHORT_ERROR_BYTES_MAX), tags_in(headers))
+    if has_later:
+        left = rollbacks.not_undone(txn, run) if run.rollback == UNFINISHED else b""
+        has_code = run.stopped_until_ms > view.now_ms
+        summary = (*summary, run.rollback, cut_text(left, TEXT_BYTES_MAX), has_code)
     if not whole and not follows:
         return 0, summary, steps, *rows.NO_END, b"", birth[rows.BIRTH_LABELS_AT], b"", ()
     latest = rows.note_place(max(0, run.notes - NOTES_MAX))

@@ -107,6 +107,10 @@ _TAGS_AT: Final = 46
 _OWES_AT: Final = 47
 _QUEUE_AT: Final = 48
 _ACTOR_AT: Final = 49
+_ROLLBACK_AT: Final = 50
+_RESTARTS_AT: Final = 51
+_STOPPED_TASK_AT: Final = 52
+_STOPPED_UNTIL_MS_AT: Final = 53
 
 
 class Run:
@@ -154,10 +158,14 @@ class Run:
         "priority",
         "queue",
         "report",
+        "restarts",
+        "rollback",
         "run_end_ms",
         "size_class",
         "state",
         "steps",
+        "stopped_task",
+        "stopped_until_ms",
         "stored",
         "suspect",
         "tags",
@@ -246,6 +254,13 @@ class Run:
         """The name of the queue of its lane in which it stands; see `lanes.py`."""
         self.actor: bytes = row[_ACTOR_AT] if len(row) > _OWES_AT else b""
         """The lane of the actor that it holds or waits for."""
+        is_whole = len(row) > _ROLLBACK_AT
+        self.rollback: int = row[_ROLLBACK_AT] if is_whole else 0
+        self.restarts: bool = row[_RESTARTS_AT] if is_whole else False
+        """A retry waits for its rollback to finish."""
+        self.stopped_task: int = row[_STOPPED_TASK_AT] if is_whole else 0
+        self.stopped_until_ms: int = row[_STOPPED_UNTIL_MS_AT] if is_whole else 0
+        """The lease of a task whose code may still execute; see `stopped_code.py`."""
         self.is_unsettled = False
         """Whether `save` must settle its lane. It is not stored."""
 
@@ -288,6 +303,9 @@ class Run:
             self.memo_bytes,
             self.nbytes,
         )
+        if self.rollback or self.stopped_task:
+            last = (self.rollback, self.restarts, self.stopped_task, self.stopped_until_ms)
+            return (*row, *self._later_fields(), *last)
         if self.size_class or self.cached or self.blocked or self.tags or self.owes or self.actor:
             return row + self._later_fields()
         if self.by_engine or self.lane or self.listens or self.favourite:
@@ -307,7 +325,7 @@ class Run:
             self.size_class,
             self.large_from,
         )
-        if self.owes or self.actor:
+        if self.owes or self.actor or self.rollback or self.stopped_task:
             return (*later, self.cached, self.tags, self.owes, self.queue, self.actor)
         if self.tags:
             return (*later, self.cached, self.tags)

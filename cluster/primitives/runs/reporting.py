@@ -47,8 +47,8 @@ from cluster.state.commands import (
 from flo.wire.crc import crc32
 from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.run_sagas import encode_stop
-from flo.wire.run_terms import BLOCKED, DATA_BYTES_MAX, POSTPONED, NextRunAction
-from flo.wire.runs.run_ops import START
+from flo.wire.run_terms import BLOCKED, DATA_BYTES_MAX, POSTPONED, NextRunAction, RunControlAction
+from flo.wire.runs.run_ops import ORDER, START
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -62,6 +62,7 @@ _COMPLETE: Final = int(NextRunAction.COMPLETE)
 _FAIL: Final = int(NextRunAction.FAIL)
 _CANCEL: Final = int(NextRunAction.CANCEL)
 _CONTINUE: Final = int(NextRunAction.CONTINUE)
+_RETRY: Final = int(RunControlAction.RETRY)
 _CHECKSUM: Final = 1 << 32
 """Marks a checksum in the place of a report's number."""
 
@@ -115,6 +116,8 @@ def report(context: Context, command: Fields) -> Result:
     if run.gate:
         flow_control.step_aside(context, run)
     save(context, run)
+    if run.restarts and run.has_ended:
+        context.posts.add(context, (ORDER, namespace, run_id, _RETRY, None, b""))
     if stop is not None and not stop.has_begun and run.state == HELD:
         # Workers take any other state for the end of their task.
         return 0, TIMED_OUT if stop.state == TIMED_OUT else CANCELLED

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import PATTERN_WAITS
+from cluster.levels import PATTERN_WAITS, ROLLBACK_OUTCOMES
 from cluster.primitives.runs import event_listeners, flow_control, rows
 from cluster.primitives.runs.announcing import announce_step
 from cluster.primitives.runs.hints import FAILURES_MIN, attempt_of
@@ -12,7 +12,7 @@ from cluster.primitives.runs.layouts import LEAVE
 from cluster.primitives.runs.moves import enlarge, move
 from cluster.primitives.runs.record import LARGE, OUTSIDE, READY, WAITING, Run
 from flo.wire.messages.engine_terms import decode_listen
-from flo.wire.messages.run_sagas import UNDO
+from flo.wire.messages.run_sagas import FINISHED, ROLLBACK, ROLLED_BACK, RUNNING, UNDO
 from flo.wire.run_terms import DATA_BYTES_MAX, STEPS_MAX, StepKind, StepStatus
 
 if TYPE_CHECKING:
@@ -85,6 +85,8 @@ def add_step(context: Context, run: Run, reported: rows.Row) -> None:
     keeps_failing = kind == TRY and attempt_of(step_id) >= FAILURES_MIN
     if keeps_failing or (status == FAILED and step_id.startswith(UNDO)):
         context.hints.add(run)
+    if step_id in (ROLLBACK, ROLLED_BACK) and context.level >= ROLLBACK_OUTCOMES:
+        run.rollback = RUNNING if step_id == ROLLBACK else FINISHED
     if status != OPEN:
         run.order += 1
         began_ms = max(0, now_ms - (ms or 0))

@@ -2,14 +2,14 @@
 
 The run itself has ended, and may be retried or removed. So the place has a row of its own in
 LANES, `PREFIX + task + the run's id -> KeptPlace`, and is leased as the task was. Exports leave it
-out.
+out. From level 21 on the run's record has that lease too, so that a rollback can wait for the code.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.levels import KEPT_PLACES
+from cluster.levels import KEPT_PLACES, ROLLBACK_OUTCOMES
 from cluster.primitives.runs import flow_control, lane_reviews, options
 from cluster.primitives.runs.functions import function_key
 from cluster.primitives.runs.lanes import LANE_BYTES, LANE_TIMER, read_lane, write_lane
@@ -58,6 +58,9 @@ def read_place(txn: ReadTransaction, key: bytes) -> KeptPlace | None:
 
 def keep_place(context: Context, run: Run) -> None:
     """For a run that is about to end against the will of its holder."""
+    if run.state == HELD and not run.by_engine and context.level >= ROLLBACK_OUTCOMES:
+        run.stopped_task = run.task
+        renew(context, run, run.lease_ms, releases=False)
     if run.state != HELD or run.gate != INSIDE or context.level < KEPT_PLACES:
         return
     function = function_of(context, run)
@@ -69,6 +72,14 @@ def keep_place(context: Context, run: Run) -> None:
     lease_ms = min(run.lease_ms or STOPPED_LEASE_MS_MAX, STOPPED_LEASE_MS_MAX)
     row = (run.namespace, run.function, run.lane, lease_ms, 0, False)
     _write(context, KeptPlace(_key_of(run.id, run.task), row), lease_ms - lease_ms // 4)
+
+
+def renew(context: Context, run: Run, ms: int, *, releases: bool) -> None:
+    """Renews or ends the lease of the run's stopped task."""
+    ms = ms or function_of(context, run).settings.lease_ms or STOPPED_LEASE_MS_MAX
+    run.stopped_until_ms = 0 if releases else context.stamp_ms + min(ms, STOPPED_LEASE_MS_MAX)
+    if releases:
+        run.stopped_task = 0
 
 
 def touch(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import DEPLOYS, ROLLBACK_ROOM, WITHDRAWN_CALLS
+from cluster.levels import DEPLOYS, ROLLBACK_OUTCOMES, ROLLBACK_ROOM, WITHDRAWN_CALLS
 from cluster.primitives.runs import event_listeners, flow_control, refusals, rows, steps
 from cluster.primitives.runs.ending import abort, finish
 from cluster.primitives.runs.layouts import WITHDRAW
@@ -13,9 +13,11 @@ from cluster.primitives.runs.record import FAILED, HELD, INSIDE, OUTSIDE, READY,
 from flo.wire.messages.run_memos import MARKS_BYTES_MAX, join_memo, split_memo
 from flo.wire.messages.run_sagas import (
     COMPENSATES,
+    FINISHED,
     HAS_UNDOS,
     ROLLBACK,
     ROLLED_BACK,
+    RUNNING,
     SagaAbortState,
     decode_stop,
     encode_stop,
@@ -38,7 +40,7 @@ def memo_of(context: Context, run: Run) -> bytes:
 
 def set_memo(context: Context, run: Run, rest: bytes) -> None:
     """Replaces the part of the memo that is not marks."""
-    marks = split_memo(rows.need(context.txn, run, rows.MEMO)[rows.MEMO_DATA_AT])[0]
+    marks = split_memo((rows.get(context.txn, run, rows.MEMO) or (b"",))[rows.MEMO_DATA_AT])[0]
     memo = join_memo(marks[:MARKS_BYTES_MAX], rest)
     rows.put(context.txn, run, rows.MEMO, (memo,))
     run.memo_bytes = len(memo)
@@ -58,6 +60,8 @@ def ask(context: Context, run: Run, state: int, error: bytes) -> SagaAbortState 
     asked = SagaAbortState(state, False, error[:TEXT_BYTES_MAX])
     set_memo(context, run, encode_stop(asked))
     run.run_end_ms = 0
+    if context.level >= ROLLBACK_OUTCOMES:
+        run.rollback = run.rollback or RUNNING
     if run.listens:
         event_listeners.remove_cancellers(context.txn, run)
     if run.paused:
@@ -83,16 +87,15 @@ def stop(context: Context, run: Run, state: int, error: bytes) -> None:
 def begin(context: Context, run: Run, asked: SagaAbortState) -> None:
     """Makes a stopped run ready for its rollback, or has it wait for the answers of its children
     first. It has no task, or its task is over."""
-    first = (ROLLBACK, b"rollback", _VALUE, steps.DONE, asked.error, None, b"", False)
-    has_no_room = bool(refusals.excess(run, steps.bytes_of_step(first), steps=1))
-    if (has_no_room and context.level < ROLLBACK_ROOM) or _is_rolled_back(context, run):
+    has_no_room = bool(refusals.excess(run, steps.bytes_of_step(_first_step(asked)), steps=1))
+    is_over = run.rollback == FINISHED if run.rollback else _is_rolled_back(context, run)
+    if (has_no_room and context.level < ROLLBACK_ROOM) or is_over:
         finish(context, run, asked.state, asked.error)
         return
     for step in steps.open_steps(context.txn, run):
         if step.kind != steps.CALL or not step.child or context.level < WITHDRAWN_CALLS:
             steps.end_wait(context, run, step, _CUT)
-    steps.add_step(context, run, first)
-    set_memo(context, run, encode_stop(SagaAbortState(asked.state, True, asked.error)))
+    add_rollback(context, run, asked)
     run.failures, run.cached = 0, b""
     if run.waits:
         withdraw_calls(context, run)
@@ -102,6 +105,16 @@ def begin(context: Context, run: Run, asked: SagaAbortState) -> None:
         flow_control.advance(context, run)
     elif run.gate in (0, INSIDE):
         move(context, run, READY)
+
+
+def _first_step(asked: SagaAbortState) -> rows.Row:
+    return ROLLBACK, b"rollback", _VALUE, steps.DONE, asked.error, None, b"", False
+
+
+def add_rollback(context: Context, run: Run, asked: SagaAbortState) -> None:
+    """Makes any worker that takes the run execute its undos."""
+    steps.add_step(context, run, _first_step(asked))
+    set_memo(context, run, encode_stop(SagaAbortState(asked.state, True, asked.error)))
 
 
 def withdraw_calls(context: Context, run: Run) -> None:
@@ -123,6 +136,7 @@ def begin_if_asked(context: Context, run: Run) -> None:
 
 def forget(context: Context, run: Run) -> None:
     """For a retry, after which the run can be stopped again."""
+    run.rollback, run.restarts = 0, False
     memo = memo_of(context, run)
     if memo == COMPENSATES or decode_stop(memo) is not None:
         set_memo(context, run, b"" if _is_rolled_back(context, run) else COMPENSATES)

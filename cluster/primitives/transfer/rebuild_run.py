@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import DEPLOYS, HISTORY, LARGE_RUNS
+from cluster.levels import DEPLOYS, HISTORY, LARGE_RUNS, ROLLBACK_OUTCOMES
 from cluster.primitives.runs import (
     blocking,
     event_listeners,
     flow_control,
     message_keys,
+    rollbacks,
     rows,
     steps,
     tags,
@@ -82,6 +83,8 @@ def rebuild(context: Context, whole: AssembledExportedRun, run_key: bytes) -> bo
     steps.wake(context, run)
     if context.level >= DEPLOYS and not run.by_engine:
         blocking.adopt(context, run, whole.notes)
+    if context.level >= ROLLBACK_OUTCOMES:
+        run.rollback = rollbacks.outcome_of(txn, run)
     if run.is_unsettled:
         settle_lane(context, run)
     run.stored = run.row()  # An import is not announced.

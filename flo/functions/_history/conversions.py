@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import fields, replace
+from typing import Literal
 
 from flo.functions._history.edits import edit_in
 from flo.functions._history.excerpts import OMITTED
@@ -22,6 +23,12 @@ HIDDEN_NOTES = (PAGE_NOTE, ARGUMENTS_NOTE, TRACEBACK)
 """Kinds that are no events of a run's history."""
 
 _LISTED = tuple(each.name for each in fields(RunInfo) if each.name not in ("traceback", "unserved"))
+_ROLLBACKS: tuple[Literal["running", "finished", "unfinished"] | None, ...] = (
+    None,
+    "running",
+    "finished",
+    "unfinished",
+)
 _OTHER_ENDS = (b"retried", b"continued", b"lost", b"cancelled")
 """A traceback before such a note is not that of the run's error."""
 
@@ -58,6 +65,8 @@ def status_of(run: wire.RunSummary) -> RunInfo:
         key=text_of(run.key) or None,
         error=text_of(run.error) or None,
         tags=decode_tags(run.tags),
+        rollback=_ROLLBACKS[run.rollback],
+        not_undone=text_of(run.not_undone) or None,
     )
 
 

@@ -130,5 +130,7 @@ def _summary_at(
         waits=len(kinds) - kinds.count(_STEP),
         messages=0,
         blocked=b"",
+        rollback=0,
+        not_undone=b"",
     )
     return summary, error

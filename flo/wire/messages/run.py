@@ -344,6 +344,12 @@ class RunSummary(NamedTuple):
     """The beginning of its latest error; only in a `detailed` listing."""
     tags: tuple[bytes, ...] = ()
     """Sent wherever `key` is."""
+    rollback: int = 0
+    """Its state, from `run_sagas`. Sent in every listing, and wherever `key` is."""
+    not_undone: bytes = b""
+    """What an unfinished rollback has left. A listing has the beginning, if it is `detailed`."""
+    has_stopped_code: bool = False
+    """A cancel or the deadline has ended a task whose code may still execute. Not in listings."""
 
 
 INPUT_OMITTED = b"-"

@@ -9,9 +9,15 @@ from flo.wire.run_terms import RunState
 
 ROLLBACK: Final = b"@rollback"
 ROLLED_BACK: Final = b"@rolled-back"
-"""The ids of the first and last step of a rollback. The first has the error as its output."""
+"""The ids of the first and last step of a rollback. The first has the error as its output, and the
+last what was not undone, a line for each."""
 UNDO: Final = b"@undo/"
 """It begins the ids of the steps between them."""
+
+RUNNING: Final = 1
+FINISHED: Final = 2
+UNFINISHED: Final = 3
+"""The states of a rollback; 0 for a run without one."""
 
 COMPENSATES: Final = b"@compensates"
 """In its memo: the run is rolled back before it ends as cancelled or timed out."""

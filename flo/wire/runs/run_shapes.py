@@ -337,7 +337,7 @@ def _all(shape: Shape) -> ListShape:
 
 _PLAIN = _all(Shape())
 _STEPS = _all(Answer(run.Step))
-_SUMMARY = Answer(run.RunSummary, 4)
+_SUMMARY = Answer(run.RunSummary, 7)
 _RULES = Answer(RunSchedulingRules, 5, cancel_on=_all(Answer(CancelOnEventRule)))
 _FUNCTION = Answer(
     run.FunctionInfo, 1, settings=Answer(run.FunctionRunSettings), counts=_PLAIN, rules=_RULES
