@@ -128,28 +128,49 @@ class Run(Generic[Out]):
         """
         return self._runner.run(self._wrapped.send(name, value, key=key))
 
-    def cancel(self, reason: str = "") -> bool:
+    def cancel(self, reason: str = "", *, force: bool = False) -> bool:
         """Cancels the run, and the child runs for which no other run waits.
 
-        With `compensate_on_cancel` its compensations run first. A second cancel ends it at once.
+        With `compensate_on_cancel` its compensations run first. A further cancel stops them only
+        if one has failed, or has been executing for over a minute.
 
         Args:
             reason: Text to store with the cancellation.
+            force: End the run at once, and leave its rollback unfinished.
 
         Returns:
-            False if the run had already ended, otherwise True.
+            False if the run had already ended or its rollback goes on, otherwise True.
 
         Example:
             run = client.start(greet, "Ada", delay="1h")
             print(run.cancel("not needed"))  # True
         """
-        return self._runner.run(self._wrapped.cancel(reason))
+        return self._runner.run(self._wrapped.cancel(reason, force=force))
+
+    def roll_back(self) -> bool:
+        """Continues an unfinished rollback: executes the compensations that have not completed.
+
+        It returns at once. The run then ends again, with its former state and error.
+
+        Returns:
+            False if the run has no unfinished rollback.
+
+        Raises:
+            ServerError: The cluster is below level 21.
+
+        Example:
+            for status in client.runs.list(states=["failed", "cancelled"]):
+                if status.rollback == "unfinished":
+                    client.runs.get(status.id).roll_back()
+        """
+        return self._runner.run(self._wrapped.roll_back())
 
     def retry(self, from_step: int | None = None) -> bool:
         """Restarts an ended run, reusing the results of its successful steps.
 
         A failed step is also kept if a successful one followed it: pass its number to repeat it.
-        After a rollback by compensations, no step is kept.
+        After a rollback by compensations, no step is kept. With `compensate_on_cancel` an
+        unfinished rollback is continued first, and the run restarts only if that finishes.
 
         Args:
             from_step: Repeat the step with this number, and all later ones.
