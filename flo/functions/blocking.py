@@ -4,6 +4,7 @@ The function runs in a thread, and its branch in the event loop carries out what
 """
 
 import asyncio
+import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from concurrent.futures import Future
 from contextvars import ContextVar
@@ -183,11 +184,15 @@ class Context:
 
     def _ask(self, request: Callable[[], _T]) -> _T:
         replay = self._wrapped._replay
-        replay.branch()
+        branch = replay.branch()
         saga.foresee(replay)
         if replay.tree.is_closed and (pause_s := replay.late_pause_s()):
             sleep(pause_s)
-        return cast(_T, _bridge.get().ask(request))
+        branch.thread_frame = sys._getframe(1)
+        try:
+            return cast(_T, _bridge.get().ask(request))
+        finally:
+            branch.thread_frame = None
 
     def _wait(self, request: Callable[[], Awaitable[_T]]) -> _T:
         return cast(_T, self._ask(request))
@@ -196,7 +201,7 @@ class Context:
 
     @property
     def run_id(self) -> str:
-        """The id of the run; also an idempotency key for other systems."""
+        """The id of the run."""
         return self._wrapped.run_id
 
     @property
@@ -243,6 +248,7 @@ class Context:
         timeout: Duration | None = None,
         name: str | None = None,
         compare_arguments: bool | None = None,
+        undo: Callable[..., object] | None = None,
     ) -> "Context":
         """Returns a context whose operations use different settings. None keeps a setting.
 
@@ -258,6 +264,9 @@ class Context:
             name: The name under which a step is stored. Default: the name of its code.
             compare_arguments: If False, a replay gets an operation's stored result even if it
                 passes other arguments. Default: the function's setting.
+            undo: The compensation of each step, call or child of a map. It gets the result, or None
+                if there is none, and then the step's arguments or the child's input. It has the
+                settings that the context had before this call.
 
         Example:
             def careful(ctx: Context) -> None:
@@ -270,6 +279,7 @@ class Context:
                 timeout=timeout,
                 name=name,
                 compare_arguments=compare_arguments,
+                undo=undo,
             )
         )
 
@@ -306,6 +316,8 @@ class Context:
         self, undo: Callable[_P, object], /, *args: _P.args, **keywords: _P.kwargs
     ) -> None:
         """Registers a compensation, which undoes earlier work if the run fails permanently.
+
+        Prefer `options(undo=...)` for a step or call, which also covers one that has failed.
 
         Compensations execute as steps in reverse order, and then the run fails. A cancellation or
         missed deadline executes them only with `compensate_on_cancel`, the default of edition 2.

@@ -17,6 +17,7 @@ from flo.argument_types import Duration
 from flo.exceptions import ValidationError
 from flo.functions._runtime.determinism.fingerprints import mark_of_call, mark_of_values
 from flo.functions._runtime.durable import refusals, saga, steps
+from flo.functions._runtime.durable.effects import Effect, track
 from flo.functions._runtime.durable.replay import Replay
 from flo.functions._store import topics
 from flo.functions._store.arguments import backoff_ms, id_of, name_of, span_ms
@@ -36,6 +37,7 @@ from flo.wire.run_terms import LARGE_STEPS_MAX, WAITS_MAX, StepKind
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
 _Later: TypeAlias = Coroutine[Any, Any, _T]
+_UNDO_MISTAKE = "pass a function: ctx.options(undo=f), not ctx.options(undo=f(x))"
 _STARTED = ("value", "key")
 """The compared arguments of a call or a start. An outbox write has only the first."""
 
@@ -58,7 +60,7 @@ class Context:
 
     @property
     def run_id(self) -> str:
-        """The id of the run; also an idempotency key for other systems."""
+        """The id of the run."""
         return format_id(self._replay.task.run)
 
     @property
@@ -118,6 +120,7 @@ class Context:
         timeout: Duration | None = None,
         name: str | None = None,
         compare_arguments: bool | None = None,
+        undo: Callable[..., object] | None = None,
     ) -> "Context":
         """Returns a context whose operations use different settings. None keeps a setting.
 
@@ -133,6 +136,9 @@ class Context:
             name: The name under which a step is stored. Default: the name of its code.
             compare_arguments: If False, a replay gets an operation's stored result even if it
                 passes other arguments. Default: the function's setting.
+            undo: The compensation of each step, call or child of a map. It gets the result, or None
+                if there is none, and then the step's arguments or the child's input. It has the
+                settings that the context had before this call.
 
         Example:
             async def careful(ctx: Context) -> None:
@@ -145,6 +151,7 @@ class Context:
             old.timeout_ms if timeout is None else span_ms("timeout", timeout, 1),
             old.name if name is None else name_of("step name", name).decode(),
             old.compare_arguments if compare_arguments is None else bool(compare_arguments),
+            old.undo if undo is None else self._compensation(undo, (), {}, _UNDO_MISTAKE),
         )
         return Context(self._replay, rules)
 
@@ -184,12 +191,17 @@ class Context:
         place = self._place(StepKind.STEP, name, self._mark_of(code, work))
         if work.func is not code and (function := _function_in(code)):
             steps.admit(self._replay, place, refusals.verify_options, function, self._rules)
-        return steps.step(self._replay, place, work, codec, self._rules)
+        if not self._is_saga:
+            return steps.step(self._replay, place, work, codec, self._rules)
+        step = partial(steps.step, self._replay, place, work, codec, self._rules)
+        return self._track(Effect(place, codec, self._rules, work), step)
 
     def compensate(
         self, undo: Callable[_P, object], /, *args: _P.args, **keywords: _P.kwargs
     ) -> None:
         """Registers a compensation, which undoes earlier work if the run fails permanently.
+
+        Prefer `options(undo=...)` for a step or call, which also covers one that has failed.
 
         Compensations execute as steps in reverse order, and then the run fails. A cancellation or
         missed deadline executes them only with `compensate_on_cancel`, the default of edition 2.
@@ -208,10 +220,8 @@ class Context:
                 ctx.compensate(print, "cancel the room")
         """
         mistake = "pass a function: ctx.compensate(f, x), not ctx.compensate(f(x))"
-        name, work = _work_of(undo, args, keywords, mistake)
-        mark = self._mark_of(undo, work)
-        registered = saga.Compensation(work, self._rules, _function_in(undo))
-        saga.register(self._replay, self._rules.name or name, registered, mark)
+        registered = self._compensation(undo, args, keywords, mistake)
+        saga.register(self._replay, registered, self._mark_of(undo, registered.work))
 
     @overload
     def call(
@@ -290,7 +300,12 @@ class Context:
         saga.foresee(self._replay)
         ms, inherits = self._rules.timeout_ms, priority is UNSET_PRIORITY
         steps.admit(self._replay, place, verify_input, function, value, start.input)
-        return steps.call(self._replay, place, function, start, ms, inherits=inherits)
+        call = partial(steps.call, self._replay, place, function, start, ms, inherits=inherits)
+        if not self._is_saga:
+            return call()
+        return self._track(
+            Effect(place, result_codec(function), self._rules, values=(value,)), call
+        )
 
     @overload
     def map(
@@ -337,7 +352,12 @@ class Context:
             )
         place = self._place(StepKind.CALL, name_of_target(function).decode())
         saga.foresee(self._replay)
-        return steps.call_each(self._replay, place, function, found, limit=limit, rules=self._rules)
+        rules = self._rules
+        calls = partial(
+            steps.call_each, self._replay, place, function, found, limit=limit, rules=rules
+        )
+        effect = Effect(place, result_codec(function), rules, values=found, is_map=True)
+        return self._track(effect, calls) if self._is_saga else calls()
 
     @overload
     async def start(
@@ -762,6 +782,26 @@ class Context:
         return steps.wait_for(
             replay, place, codec, listen, ms=ms, default=default, is_whole=is_whole
         )
+
+    @property
+    def _is_saga(self) -> bool:
+        journal = self._replay.journal
+        return bool(journal.expects_undo or journal.undos or self._rules.undo)
+
+    def _compensation(
+        self, undo: object, args: Iterable[object], keywords: Mapping[str, object], mistake: str
+    ) -> saga.Compensation:
+        name, work = _work_of(undo, args, keywords, mistake)
+        return saga.Compensation(self._rules.name or name, work, self._rules, _function_in(undo))
+
+    def _track(self, effect: Effect, operation: "partial[_Later[Any]]") -> _Later[Any]:
+        replay, undo = self._replay, self._rules.undo
+        if undo is not None and effect.place.id not in replay.journal.undos:
+            try:
+                refusals.verify_undo(undo, effect.work)
+            except ValidationError as error:
+                refusals.reject(replay, error)
+        return track(replay, effect, operation)
 
     def _place(
         self, kind: StepKind, name: str, mark: StepFingerprint | None = None

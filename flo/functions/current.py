@@ -12,6 +12,7 @@ from flo.exceptions import ValidationError
 from flo.functions._runtime.interruption.time_limits import current_limit
 from flo.functions._runtime.user_code.scope import NOT_ENTERED, RunningAttempt, running
 from flo.functions._store.progress_values import encode_progress
+from flo.functions._store.step_ids import idempotency_key
 from flo.functions._store.tags import decode_tags
 from flo.functions.event_types import Event
 from flo.wire.messages.run_ids import format_id
@@ -48,8 +49,22 @@ class CurrentRun:
 
     @property
     def id(self) -> str:
-        """The id of the run; also an idempotency key for other systems."""
+        """The id of the run."""
         return format_id(self._scope.run)
+
+    @property
+    def idempotency_key(self) -> str:
+        """A key for other systems that is the same in all attempts of a step, and in its undo.
+
+        A step gets a new one after its rollback, `continue_as_new`, or a retry that discards its
+        result. In a job it is the run's id, which the undo of its call gets too.
+        """
+        scope, key = self._scope, self._running.key
+        if isinstance(key, str):
+            return key
+        if scope.salts is None:
+            return self.id
+        return idempotency_key(scope.run, scope.created_ms, scope.salts, key)
 
     @property
     def function(self) -> str:
@@ -211,7 +226,7 @@ def current_run() -> CurrentRun:
     Example:
         @App(edition=2).function
         async def charge(order: int) -> str:
-            return f"idempotency key {current_run().id}"
+            return f"idempotency key {current_run().idempotency_key}"
     """
     found = running.get()
     if found is None:

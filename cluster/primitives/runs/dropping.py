@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import LARGE_RUNS
+from cluster.levels import LARGE_RUNS, ROLLBACK_OUTCOMES
 from cluster.primitives.runs import rollbacks, rows, steps
 from cluster.primitives.runs.record import LARGE, Run
-from flo.wire.messages.run_sagas import UNDO
+from flo.wire.messages.run_sagas import CUT, ROLLBACK, ROLLED_BACK, UNDO
 from flo.wire.run_terms import RUN_BYTES_MAX, WAITS_MAX, StepStatus
 
 if TYPE_CHECKING:
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 _FAILED: Final = int(StepStatus.FAILED)
 _CUT: Final = int(StepStatus.CUT)
 _DROPPED: Final = int(StepStatus.DROPPED)
+_OF_ROLLBACKS: Final = (ROLLBACK, ROLLED_BACK, UNDO, CUT)
 _UNFINISHED: Final = b"@unfinished"
 _TAIL_STEPS: Final = 2 * WAITS_MAX
 """More than a map begins after one of its calls has failed."""
@@ -45,7 +46,10 @@ def drop_steps(context: Context, run: Run, first: int) -> None:
             is_dropped = went_on_ms < (max(step.ended_ms, step.began_ms + 1) if is_call else 0)
         else:
             is_dropped = False
-            if step.status in (steps.DONE, steps.ELAPSED):
+            is_of_rollback = context.level >= ROLLBACK_OUTCOMES and step.id.startswith(
+                _OF_ROLLBACKS
+            )
+            if step.status in (steps.DONE, steps.ELAPSED) and not is_of_rollback:
                 if not is_sibling:
                     other_ms = max(other_ms, min(latest_ms, step.began_ms))
                 if step.began_ms > latest_ms:

@@ -8,7 +8,8 @@ The first of the four is 0 for no mark, 1 for one without code, and else 2 + the
 The other three are the digest. A first line of digits is no name, but `StepFingerprints.inserted`.
 `@strict` among the names says that the run is strict. A name that begins with `@progress ` has
 the run's progress; it is replaced in its place, so that the indexes of the others stay. So is
-one that begins with `@arguments `, which has the text of `argument_digests`.
+one that begins with `@arguments `, which has the text of `argument_digests`, and one that begins
+with `@begun `, which has that of `begun_steps`.
 
 A report replaces the whole memo, so a long run's rows move to its notes, in pages of 200 steps.
 A first line `@pages N` says that the memo's rows begin behind N pages. Such a note has the page's
@@ -32,6 +33,7 @@ _NAMES_MAX = 254
 _LINE_BYTES = 6
 _STRICT = b"@strict"
 _PROGRESS = b"@progress "
+_BEGUN = b"@begun "
 _PAGES = b"@pages "
 _ARGUMENTS = b"@arguments "
 PAGE_STEPS = 200
@@ -101,6 +103,17 @@ class StepFingerprints:
         else:
             self._names.append(line)
         self.is_changed = True
+
+    @property
+    def begun(self) -> bytes:
+        return next((it for it in self._names if it.startswith(_BEGUN)), b"").removeprefix(_BEGUN)
+
+    def set_begun(self, data: bytes) -> None:
+        if old := self.begun:
+            self._names[self._names.index(_BEGUN + old)] = _BEGUN + data
+        else:
+            self._names.append(_BEGUN + data)
+        self.is_changed |= data != old
 
     def size_for(self, count: int) -> int:
         """Their bytes with so many steps."""

@@ -1,11 +1,19 @@
 """The ids of the steps that a worker stores for itself. They never change."""
 
+from collections.abc import Mapping
+from hashlib import blake2b
+
+from flo.wire.messages.run_sagas import CUT as CUT
 from flo.wire.messages.run_sagas import ROLLBACK as ROLLBACK
 from flo.wire.messages.run_sagas import ROLLED_BACK as ROLLED_BACK
 from flo.wire.messages.run_sagas import UNDO as UNDO
 
 COMPENSATE = b"@compensate/"
 """It begins the id of the step that registers an undo."""
+REPEAT, NO_EFFECT = UNDO + b"@repeat/", b"@failed"
+"""A rollback repeats a step for its result. The second is the output after a permanent error."""
+RUNNING, LEFT = UNDO + b"@running/", UNDO + b"@left/"
+"""With the id of a step or call that a rollback cannot undo: since it goes on, or otherwise."""
 DEFAULTS = b"@defaults"
 """Such steps have the values that default factories have made."""
 REFUSED = b"@refused"
@@ -20,3 +28,9 @@ accepts other arguments for all steps before it."""
 ACCEPTED = b"true"
 EARLY_EVENTS = b"@early-events"
 """The waits that are stored after this step see the events since the run was created, each once."""
+
+
+def idempotency_key(run: bytes, created_ms: int, salts: Mapping[bytes, int], step_id: bytes) -> str:
+    """See `Journal.salts`. `created_ms` changes when the run continues as new."""
+    numbers = created_ms, salts.get(ROLLED_BACK, 0), salts.get(step_id, 0)
+    return blake2b(run + b"%d %d %d " % numbers + step_id, digest_size=16).hexdigest()

@@ -22,6 +22,11 @@ def scope_of(task: Task, rules: RunSchedulingRules) -> bytes:
     return b"timed-out/%b/" % blake2b(name, digest_size=16).hexdigest().encode()
 
 
+def scope_of_cut(run: bytes) -> bytes:
+    """That of any code which has outlasted its task. Only rollbacks wait for these."""
+    return b"timed-out/cut-%b/" % run.hex().encode()
+
+
 def _key_of(task: Task, rules: RunSchedulingRules) -> bytes:
     try:
         return (rules.key and value_at(json.loads(task.input), rules.key)) or b""

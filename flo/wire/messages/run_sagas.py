@@ -13,6 +13,8 @@ ROLLED_BACK: Final = b"@rolled-back"
 last what was not undone, a line for each."""
 UNDO: Final = b"@undo/"
 """It begins the ids of the steps between them."""
+CUT: Final = b"@cut/"
+"""With the id of a step: the result that its code has returned after it was cut off."""
 
 RUNNING: Final = 1
 FINISHED: Final = 2

@@ -20,6 +20,8 @@ class Trial:
         self.source = Program(rng, self.forms).source
         self.bank, self.app = Bank(), App("shop", edition=2)
         self.limits = rng.choice(({}, {}, {}, {"deadline": rng.uniform(1, 5)}, {"timeout": 3}))
+        if "timeout" in self.limits:  # It cancels async code, so nobody could wait for a request.
+            self.source = self.source.replace("bank.request", "bank.transaction")
         options = {"attempts": 4, "backoff": 0.3, "lease": 6, "cached_runs": rng.choice((0, 10))}
         names = {"asyncio": asyncio, "app": self.app, "bank": self.bank, "limits": self.limits}
         jobs = {name: options[name] for name in ("attempts", "backoff", "lease")}

@@ -12,6 +12,7 @@ from cluster.levels import NEWEST
 from cluster.partition.replica import Replica
 from cluster.primitives.runs import layouts, posts
 from cluster.primitives.table import REQUESTS, new_machine
+from cluster.primitives.view import ReadView
 from cluster.state.commands import EMPTY
 from flo._util.thread_pool import ThreadPool
 from flo.exceptions import ConflictError, FloError, NotConnectedError, NotFoundError, ServerError
@@ -32,6 +33,7 @@ from tests.unit.state.helpers import NO_SESSION, START_MS
 PARTITIONS = 2
 _ERRORS = {Reason.NOT_FOUND: NotFoundError, Reason.CONDITION_FAILED: ConflictError}
 _CLOCKS = (
+    "task.attempt.monotonic",
     "durable.steps.perf_counter",
     "worker.stalls.perf_counter",
     "interruption.time_limits.monotonic",
@@ -62,6 +64,11 @@ class _Partition(Partition):
         machine = new_machine(partition=self.number, partition_count=PARTITIONS)
         self.replica = Replica(self.store, machine)
         super().rise(level)
+
+    def _query(self, read, args):
+        now_ms = START_MS + round(asyncio.get_running_loop().time() * 1000)
+        with self.read() as txn:
+            return read(ReadView(txn, now_ms, None, level=self.replica.level), args)
 
 
 class World:

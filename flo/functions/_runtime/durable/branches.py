@@ -14,8 +14,10 @@ from typing import TYPE_CHECKING, Any, cast
 
 if TYPE_CHECKING:
     from random import Random
+    from types import FrameType
 
     from flo.exceptions import ValidationError
+    from flo.functions._runtime.durable.effects import Effect
 
 _ID_BYTES_MAX = 200
 _MAKER_FRAMES = 8
@@ -40,11 +42,18 @@ class BranchActivity(IntEnum):
 class Branch:
     """One task."""
 
-    def __init__(self, tree: "BranchTree", path: bytes) -> None:
+    def __init__(self, tree: "BranchTree", path: bytes, parent: "Branch | None" = None) -> None:
         self.tree = tree
         self.path = path
         self.task: asyncio.Future[Any] | None = None
         self.random: Random | None = None
+        self.parent = parent
+        self.effect: Effect | None = None
+        """Its latest step or call, if that has an undo."""
+        self.undo: bytes = parent.undo if parent else b""
+        """The key of a `ctx.compensate` after which it has begun no step or call."""
+        self.thread_frame: FrameType | None = None
+        """Where the thread of a `def` function waits for the context."""
         self.in_thread = False
         self.uses_context = False
         self.is_shuffled = False
@@ -111,7 +120,7 @@ class BranchTree:
 
     def ended(self, task: asyncio.Future[Any]) -> None:
         branch = self.branches.pop(task)
-        branch.task = None
+        branch.task = branch.effect = None
         self.hold(branch)
         self.size -= 1
         if self._on_end is not None:
@@ -222,7 +231,7 @@ class _BranchTaskFactory:
             return self._inner(loop, work, **options)
         parent.tree.has_forked = True
         path = parent.next_id(getattr(work, "__name__", "task").encode() + b"()") + b"/"
-        branch = Branch(parent.tree, path)
+        branch = Branch(parent.tree, path, parent)
         branch.is_shuffled = parent.is_shuffled or _is_in_as_completed()
         return self.grow(branch, loop, work, options)
 

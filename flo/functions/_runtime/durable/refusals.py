@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import suppress
+from inspect import signature
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from flo.exceptions import ValidationError
@@ -10,7 +11,10 @@ from flo.functions._runtime.durable.branches import current
 from flo.functions._store.values import Codec
 
 if TYPE_CHECKING:
+    from functools import partial
+
     from flo.functions._runtime.durable.replay import Replay
+    from flo.functions._runtime.durable.saga import Compensation
     from flo.functions._runtime.durable.steps import StepHeader, StepOptions
     from flo.functions._runtime.task.journal import Journal, JournalStepEntry
     from flo.functions.app import Function
@@ -83,6 +87,21 @@ def check_lock(key: str) -> None:
             )
         )
         raise asyncio.CancelledError
+
+
+def verify_undo(undo: "Compensation", step: "partial[Any] | None") -> None:
+    """Raises ValidationError for a declared undo that only a rollback would find unfit."""
+    args, keywords = ((None,), {}) if step is None else (step.args, step.keywords)
+    try:
+        with suppress(ValueError):  # Some built-in functions have no signature.
+            signature(undo.work).bind(None, *args, **keywords)
+    except TypeError as error:
+        raise ValidationError(
+            f"the undo {undo.name} cannot be called ({error}): let it take the result, and then"
+            " the arguments of the step or the input of the child"
+        ) from None
+    if undo.function is not None:
+        verify_options(undo.function, undo.rules)
 
 
 def verify_options(function: "Function[Any, Any]", rules: "StepOptions") -> None:

@@ -38,6 +38,7 @@ from flo.wire.run_terms import LARGE_STEPS_MAX, STEPS_MAX, NextRunAction, StepKi
 if TYPE_CHECKING:
     from types import FrameType
 
+    from flo.functions._runtime.durable.probe import Probe
     from flo.functions._runtime.durable.saga import Compensation
     from flo.functions._runtime.task.received_events import TriggeringEvent
 
@@ -125,6 +126,7 @@ class Replay:
         "cancelled",
         "encode_input",
         "failure",
+        "followers",
         "has_received",
         "has_searched",
         "host",
@@ -133,10 +135,12 @@ class Replay:
         "journal",
         "matcher",
         "policy",
+        "probe",
         "refusal",
         "running",
         "searched_frame",
         "secrets",
+        "shielded",
         "task",
         "tree",
         "trigger",
@@ -173,6 +177,11 @@ class Replay:
         self.cancelled: list[asyncio.Future[Any]] = []
         """The branches that were alive at the end."""
         self.undos: dict[bytes, Compensation] = {}
+        self.shielded: dict[asyncio.Future[Any], list[object]] = {}
+        """The async code of effects, and where each puts its result."""
+        self.followers: set[asyncio.Task[None]] = set()
+        """They wait for the results of effects that were cut off, and count as running steps."""
+        self.probe: Probe | None = None
         self.has_searched = False
         """The code of all branches was searched for `ctx.compensate`."""
         self.searched_frame: FrameType | None = None
@@ -310,7 +319,10 @@ class Replay:
 
     def is_checkpoint_overdue(self) -> bool:
         """Whether ended steps are unstored while code blocks the event loop. The next step may
-        block it too, so it must wait for the checkpoint, which also tells of a cancel."""
+        block it too, so it must wait for the checkpoint, which also tells of a cancel. So must
+        one whose undo or beginning is not stored yet."""
+        if self.journal.must_store or self.journal.is_storing:
+            return True
         return bool(self.unstored_s) and self.host.stalls.endangers(self.unstored_s)
 
     def may_see(self, entry: JournalStepEntry) -> bool:
@@ -443,6 +455,8 @@ class Replay:
     def interrupt(self, ending: TaskOutcome) -> None:
         """Like `end`, also while steps may finish."""
         self._finishes_steps = False
+        for task in self.shielded:
+            task.cancel()
         self.end(ending)
         self.wake()
 
@@ -520,6 +534,17 @@ class Replay:
                 while self.running and self._finishes_steps:
                     self._news = self._loop.create_future()
                     await asyncio.wait([self._news], timeout=_LOOK_S)
+
+    async def await_cut_code(self, timeout_s: float | None) -> None:
+        """After `drive`: lets the cancelled steps unwind, and waits for their late results."""
+        for _ in range(_PASSES_MAX):
+            if self.running <= len(self.followers):
+                break
+            await asyncio.sleep(0)
+        if self.followers and timeout_s != 0:
+            await asyncio.wait(self.followers, timeout=timeout_s)
+        for task in self.followers:
+            task.cancel()
 
     def close(self) -> None:
         """Cancels the code."""
@@ -677,6 +702,7 @@ class Replay:
 
     async def _sync(self) -> None:
         """Makes a checkpoint, and learns which waits have ended."""
+        self._must_ask |= self.journal.must_store
         if self._is_paused or (self.running and (self.journal.has_news or self._must_ask)):
             # A report would end the task of a paused run in the middle of a step.
             summary = (await self.journal.read()).summary

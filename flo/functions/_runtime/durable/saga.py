@@ -1,71 +1,64 @@
-"""The undos of a durable function, and the rollback that runs them when it has failed for good."""
+"""The undos of a durable function, and how its code tells that it is a saga."""
 
 import dis
-import logging
 import sys
-from collections.abc import Callable
+from functools import partial
 from inspect import CO_COROUTINE
 from itertools import pairwise
 from types import FrameType
 from typing import Any, NamedTuple
 
-from flo.exceptions import StepError
 from flo.functions._runtime.durable import refusals, steps
 from flo.functions._runtime.durable.branches import BranchTree
+from flo.functions._runtime.durable.effects import Effect
 from flo.functions._runtime.durable.replay import Replay
 from flo.functions._runtime.task.journal import (
-    GO_ON,
     Journal,
-    JournalStepEntry,
-    TaskOutcome,
-    blocked,
 )
 from flo.functions._store.step_fingerprints import StepFingerprint
-from flo.functions._store.step_ids import COMPENSATE, ROLLBACK, ROLLED_BACK, UNDO
-from flo.functions._store.values import Codec, describe, text_of
+from flo.functions._store.step_ids import COMPENSATE, ROLLBACK
 from flo.functions.app import Function
 from flo.wire.messages.run import NewStep
-from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import NextRunAction, StepKind, StepStatus
+from flo.wire.run_terms import StepKind, StepStatus
 
-_STEP, _VALUE, _DONE = StepKind.STEP.value, StepKind.VALUE.value, StepStatus.DONE.value
-
-_logger = logging.getLogger("flo.worker")
+_VALUE, _DONE = StepKind.VALUE.value, StepStatus.DONE.value
 
 
 class Compensation(NamedTuple):
-    work: Callable[[], object]
+    name: str
+    work: partial[Any]
     rules: steps.StepOptions
     function: Function[Any, Any] | None = None
     """Whose code it is."""
+    effect: Effect | None = None
+    """Whose idempotency key it gets."""
+    key: bytes = b""
+    identity: bytes = b""
+    """Unlike the key, it is the same in a replay that has registered more undos before."""
 
 
-class _DiscardingCodec(Codec[None]):
-    """Nobody reads what an undo returns, so it need not be JSON."""
-
-    def encode(self, value: object, what: str) -> bytes:
-        return b"null"
-
-    def decode(self, data: bytes, what: str) -> None:
-        return None
-
-    def verify(self, value: object, data: bytes, what: str) -> None:
-        return
-
-
-_NO_RESULT = _DiscardingCodec(None)
-
-
-def register(replay: Replay, name: str, undo: Compensation, mark: StepFingerprint) -> None:
+def register(replay: Replay, undo: Compensation, mark: StepFingerprint) -> None:
     """Stores that there is an undo, so that a replay which does not come here knows of its lack."""
-    place = steps.place_of(replay, StepKind.VALUE, f"compensate {name}")
+    place = steps.place_of(replay, StepKind.VALUE, f"compensate {undo.name}")
     replay.ask(COMPENSATE + place.id, mark)
     if replay.tree.is_closed:
         return
-    key = place.id
+    key, branch = place.id, replay.branch()
+    effect = branch.effect if branch.effect is not None and branch.effect.is_guessed else None
+    identity = key.rpartition(b"#")[0] + mark.digest + (effect.place.id if effect else b"")
+    undo = undo._replace(effect=effect, key=key, identity=identity)
+    if replay.probe is not None:
+        replay.journal.stored.pop(COMPENSATE + key, None)
+        replay.probe.note(undo)
+        return
     is_new = COMPENSATE + key not in replay.journal.stored and not replay.is_sealed
     if is_new and undo.function is not None:
         steps.admit(replay, place, refusals.verify_options, undo.function, undo.rules)
+    if replay.policy.compensate_on_cancel:
+        branch.undo = key
+        # Directly after an effect, a crash leaves enough to find this undo again.
+        is_found = effect is not None and effect.returned_at == replay.journal.count
+        replay.journal.must_store |= is_new and not is_found
     steps.remember(replay, place._replace(id=COMPENSATE + key), b"")
     is_stopped = replay.is_sealed and replay.journal.stop is not None
     if is_stopped and key not in replay.journal.undos and not replay.branch().is_cut_off:
@@ -132,73 +125,3 @@ def begin(journal: Journal, error: bytes) -> None:
     """Makes the next report begin the rollback. Its step also gives the run new attempts."""
     journal.rollback = error
     journal.give_turn(journal.add(NewStep(ROLLBACK, b"rollback", _VALUE, _DONE, error)))
-
-
-class Rollback(Replay):
-    """Takes over the task when the function's code is closed. It stores each step at once."""
-
-    def finish(self, step: NewStep, *, stored_first: bool = True) -> JournalStepEntry:
-        return super().finish(step, stored_first=True)
-
-    def _heed_stop(self) -> None:
-        """A rollback continues through a cancel."""
-
-    async def run(self, undos: dict[bytes, Compensation], rules: steps.StepOptions) -> TaskOutcome:
-        """`rules` are those of the function, with its timeout. Raises what checkpoints raise."""
-        journal = self.journal
-        error = journal.rollback
-        assert error is not None, "compensations cannot run before the rollback has begun"
-        journal.abandon_waits(but=UNDO)
-        if journal.has_news:
-            if rules.timeout_ms is not None:
-                return TaskOutcome(NextRunAction.RELEASE)
-            await journal.report(GO_ON)
-        ending = await self.drive(self._play(undos, rules))
-        if ending.next is NextRunAction.FAIL:
-            return TaskOutcome(
-                NextRunAction.FAIL, b"%b; its rollback has stopped: %b" % (error, ending.output)
-            )
-        if ending.next is not NextRunAction.COMPLETE:
-            return ending
-        journal.add(NewStep(ROLLED_BACK, b"rolled back", _VALUE, _DONE))
-        return TaskOutcome(NextRunAction.FAIL, error)
-
-    async def _play(self, undos: dict[bytes, Compensation], rules: steps.StepOptions) -> None:
-        try:
-            self.end(await self._undo_all(undos, rules))
-        except BaseException as error:
-            self.end(TaskOutcome(NextRunAction.AGAIN, describe(error)))
-            raise
-
-    async def _undo_all(
-        self, undos: dict[bytes, Compensation], rules: steps.StepOptions
-    ) -> TaskOutcome:
-        limit_ms = rules.timeout_ms
-        for key, registered in reversed(self.journal.undos.items()):
-            if limit_ms is not None and self.journal.has_advanced:
-                # The function's timeout counts for a task, so each undo gets one.
-                return TaskOutcome(NextRunAction.RELEASE)
-            name = registered.removeprefix(b"compensate ")
-            is_new = UNDO + key not in self.journal.stored
-            if key not in undos:
-                if is_new:
-                    return blocked(_lack_of(name, self.journal.rollback or b""))
-                continue
-            work, own, _ = undos[key]
-            if limit_ms is not None:
-                own = own._replace(timeout_ms=min(own.timeout_ms or limit_ms, limit_ms))
-            try:
-                await steps.step(
-                    self, steps.StepHeader(UNDO + key, name, _STEP), work, _NO_RESULT, own
-                )
-            except StepError as failure:
-                if is_new:
-                    _logger.error("run %s: the compensation %s", format_id(self.task.run), failure)
-        return TaskOutcome(NextRunAction.COMPLETE)
-
-
-def _lack_of(undo: bytes, error: bytes) -> str:
-    return (
-        f"its rollback needs the compensation {text_of(undo)!r}, and the code does not reach that"
-        f" ctx.compensate. The run has failed with {text_of(error)}"
-    )

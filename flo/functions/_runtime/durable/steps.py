@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from time import perf_counter
-from typing import Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from zlib import crc32
 
 from flo._util.cancellation import FAILURES, is_interruption
@@ -20,19 +20,21 @@ from flo.exceptions import (
     WaitTimeoutError,
 )
 from flo.functions._runtime.determinism.fingerprints import mark_of_values
-from flo.functions._runtime.durable import map_limits, refusals
+from flo.functions._runtime.durable import cut_code, map_limits, refusals
 from flo.functions._runtime.durable.branches import current
 from flo.functions._runtime.durable.replay import Replay
-from flo.functions._runtime.interruption.time_limits import limited
+from flo.functions._runtime.interruption.time_limits import TIMEOUT_ERROR, limited
 from flo.functions._runtime.task import stored_defaults
 from flo.functions._runtime.task.journal import JournalStepEntry
 from flo.functions._runtime.task.received_events import data_of_wait, event_of_wait
 from flo.functions._runtime.user_code.scope import RunningAttempt, TaskScope, running
 from flo.functions._runtime.user_code.tracebacks import format_step
+from flo.functions._runtime.worker.host import is_async
 from flo.functions._store import topics
 from flo.functions._store.event_records import Event
 from flo.functions._store.gateway import Target, result_codec, verify_input
 from flo.functions._store.step_fingerprints import PAGE_STEPS, StepFingerprint
+from flo.functions._store.step_ids import NO_EFFECT, REPEAT
 from flo.functions._store.values import Codec, cut, describe, text_of
 from flo.functions.outbox import UnsentMessage, unsent_of
 from flo.wire.messages.engine_terms import EventWait, encode_listen
@@ -41,6 +43,9 @@ from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.run_sagas import steps_with_rollback
 from flo.wire.run_terms import LARGE_STEPS_MAX, NAME_BYTES_MAX, STEPS_MAX, StepKind, StepStatus
 from flo.wire.tuples import build
+
+if TYPE_CHECKING:
+    from flo.functions._runtime.durable.saga import Compensation
 
 NO_DEFAULT: Any = object()
 
@@ -65,6 +70,9 @@ class StepOptions(NamedTuple):
     name: str | None = None
     compare_arguments: bool | None = None
     """None for the setting of the function."""
+    undo: "Compensation | None" = None
+    key: str = ""
+    """Of an undo: the idempotency key of what it undoes."""
 
 
 class StepHeader(NamedTuple):
@@ -120,7 +128,7 @@ async def step(
     name = place.name.decode()
     stored = replay.journal.stored
     entry = stored.pop(place.id, None)
-    tries, is_new = 0, False
+    tries, is_new, effect = 0, False, replay.journal.effects.get(place.id)
     while entry is None or entry.step.kind == _TRY:
         if entry is not None:
             await replay.until((entry,))
@@ -129,12 +137,20 @@ async def step(
         if entry is None:
             if not replay.may_begin():
                 await replay.begin(place.id)
-            while replay.is_checkpoint_overdue():
-                await replay.begin_later(place.id)
             if pause is not None and replay.journal.throttles_retries:
                 await replay.pass_throttle(place.id, pause)
+            is_first = (
+                effect is not None and effect.is_guessed and await _store_beginning(replay, place)
+            )
+            while replay.is_checkpoint_overdue():
+                await replay.begin_later(place.id)
             entry = await _try(replay, place, work, codec, rules, tries=tries)
             is_new = entry.step.kind != _TRY
+            has_failed = not is_new or entry.step.status == _FAILED
+            if is_first and has_failed and not entry.step.output.startswith(TIMEOUT_ERROR):
+                replay.journal.begun.remove(place.id)
+    if effect is not None:
+        effect.has_result = entry.step.status == _DONE
     if not replay.may_see(entry):
         await replay.until((entry,))
     if entry.step.status != _DONE:
@@ -147,6 +163,20 @@ async def step(
         if is_new or (replay.is_sealed and replay.journal.stop is None):
             replay.refuse(error)
         replay.block(_unreadable(entry, error))
+
+
+async def _store_beginning(replay: Replay, place: StepHeader) -> bool:
+    """Returns false if an earlier attempt was cut off, and may have had its effect."""
+    journal = replay.journal
+    if place.id in journal.begun:
+        return False
+    journal.begun.add(place.id)
+    journal.must_store = True
+    journal.begun.unstarted.add(place.id)
+    while replay.is_checkpoint_overdue():
+        await replay.begin_later(place.id)
+    journal.begun.unstarted.discard(place.id)
+    return True
 
 
 def _unreadable(entry: JournalStepEntry, error: ValidationError) -> str:
@@ -169,14 +199,21 @@ async def _try(
     replay.tree.hold(branch)
     current.set(None)
     outer = running.get()
-    running.set(outer and build(RunningAttempt, (outer.scope, name, tries, rules.attempts)))
+    effect = replay.journal.effects.get(place.id)
+    results: list[object] | None = None if effect is None else []
+    fields = (name, tries, rules.attempts, rules.key or place.id, results)
+    running.set(outer and build(RunningAttempt, (outer.scope, *fields)))
     observation = outer and outer.scope.observation and outer.scope.observation.of_step()
     try:
         begun = replay.host.run_step(name, work)
         if rules.timeout_ms is not None:
             begun = limited(begun, rules.timeout_ms, replay.journal.timeouts.expired)
+        if results is not None and is_async(work):
+            begun = cut_code.shielded(replay, begun, results)
         result = await begun
     except FAILURES as error:
+        if is_interruption(error) or isinstance(error, TimeoutError):
+            cut_code.follow(replay, effect)
         if is_interruption(error):
             raise
         failure = error
@@ -222,6 +259,8 @@ def _add_failure(
         _keep_traceback(replay, outer.scope, name, failure)
     text, is_final = describe(failure), tries >= rules.attempts or is_permanent(failure)
     asked_ms = retry_delay_ms(failure, replay.host.gateway.now_ms())
+    if place.id.startswith(REPEAT) and is_permanent(failure):
+        return replay.finish(NewStep(*place, _DONE, NO_EFFECT, took_ms))
     if is_final or _lacks_room_for_undos(replay):
         return replay.finish(NewStep(*place, _FAILED, text, took_ms))
     place = place.part(tries)._replace(kind=_TRY)
@@ -468,6 +507,9 @@ async def first(replay: Replay, place: StepHeader, rivals: Sequence[Awaitable[_T
     try:
         # Losers are replayed too, since their code may have changed variables.
         wanted = tasks if entry is None else tasks[int(entry.step.output) :][:1] or tasks
+        if (probe := replay.probe) is not None:
+            await asyncio.wait([*wanted, probe.began], return_when=asyncio.FIRST_COMPLETED)
+            wanted, entry = (tasks, None) if probe.began.done() else (wanted, entry)
         await asyncio.wait(wanted, return_when=asyncio.FIRST_COMPLETED)
         winner = next(each for each in wanted if each.done())
     finally:

@@ -1,4 +1,4 @@
-"""Code that still runs after its run was cancelled: keeps its concurrency slot in the cluster."""
+"""Code that still runs after its run was cancelled: its key and rollbacks wait for it."""
 
 import asyncio
 import logging
@@ -59,7 +59,7 @@ class StoppedCode:
         with suppress(NotConnectedError):  # Then the lease expires.
             while left:
                 left = (await asyncio.wait(left, timeout=every_s))[1] or {*self._threads()}
-                if left and monotonic() >= self.overdue_at:
+                if left and self._timeouts.keeps_place and monotonic() >= self.overdue_at:
                     self._timeouts.is_hung = not working.done()
                     if self._scope.host.timed_out.add(left):
                         text = "%s is still running %g s after it was stopped; its key waits for it"

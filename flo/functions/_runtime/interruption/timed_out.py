@@ -69,7 +69,7 @@ class TimedOutCalls:
 class TaskTimeouts:
     """The timeouts of one task. `rules` is None if attempts may overlap with timed-out code."""
 
-    __slots__ = ("_calls", "_host", "_marked", "_rules", "_task", "began_at", "is_hung")
+    __slots__ = ("_calls", "_cut", "_host", "_marked", "_rules", "_task", "began_at", "is_hung")
 
     def __init__(
         self, host: "WorkerRuntime", task: Task, rules: RunSchedulingRules | None = None
@@ -78,6 +78,7 @@ class TaskTimeouts:
         self._task = task
         self._rules = rules if host.uses_markers else None
         self._calls: Sequence[Pending] = ()
+        self._cut: Sequence[Pending] = ()
         self._marked: Sequence[asyncio.Event] = ()
         self.began_at = monotonic()
         self.is_hung = False
@@ -91,6 +92,22 @@ class TaskTimeouts:
     def goes_on(self) -> bool:
         """Whether timed-out code of the task still runs."""
         return not all(call.done() for call in self._calls)
+
+    @property
+    def code_left(self) -> list[Pending]:
+        """What still runs although it has timed out or was cut off."""
+        return [call for call in (*self._calls, *self._cut) if not call.done()]
+
+    def add_cut_code(self, calls: Collection[Pending]) -> None:
+        self._cut = [*(call for call in self._cut if not call.done()), *calls]
+
+    async def mark_code_left(self, *, for_rollbacks: bool, for_key: bool) -> None:
+        """Comes before the task's last report."""
+        if self._host.uses_markers and (calls := self.code_left):
+            if for_rollbacks:
+                await self._keep_marker(markers.scope_of_cut(self._task.run), calls).wait()
+            if for_key and self.keeps_place and self._cut:
+                await self._keep_marker(self.scope, calls).wait()
 
     @property
     def scope(self) -> bytes:
@@ -141,13 +158,16 @@ class TaskTimeouts:
         # In an empty context, they keep nothing of the task alive and are no branch of it.
         loop.call_later(GRACE_S, self._count, calls, context=Context())
         if self._rules is not None and calls:
-            marked = asyncio.Event()
+            marked = self._keep_marker(self.scope, calls)
             self._marked = [*(each for each in self._marked if not each.is_set()), marked]
-            marker = markers.new_marker(markers.scope_of(self._task, self._rules))
-            work = self._mark(marker, calls, marked)
-            renewer = Context().run(loop.create_task, work, name="flo timed-out code")
-            _keepers.add(renewer)
-            renewer.add_done_callback(_keepers.remove)
+
+    def _keep_marker(self, scope: bytes, calls: Collection[Pending]) -> asyncio.Event:
+        marked = asyncio.Event()
+        work = self._mark(markers.new_marker(scope), calls, marked)
+        renewer = Context().run(asyncio.create_task, work, name="flo timed-out code")
+        _keepers.add(renewer)
+        renewer.add_done_callback(_keepers.remove)
+        return marked
 
     def _count(self, calls: Collection[Pending]) -> None:
         for call in calls:

@@ -182,7 +182,7 @@ class PushRoute:
         finally:
             keeping.cancel()
             if working.cancel():  # The web server has cancelled the call.
-                attempt.note_stop(working)
+                attempt.note_stop(working, is_lost=False)
                 with suppress(TimeoutError):
                     async with asyncio.timeout(LEAVE_S):
                         await asyncio.wait([working])

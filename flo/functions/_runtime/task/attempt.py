@@ -5,6 +5,7 @@ import logging
 from collections.abc import Awaitable, Sequence
 from contextlib import suppress
 from functools import partial
+from time import monotonic
 from typing import Any, cast
 
 from flo._rpc.retry_loop import insist
@@ -24,7 +25,8 @@ from flo.exceptions import (
 from flo.functions import blocking
 from flo.functions._history.calls import read_notes
 from flo.functions._runtime.determinism.progress import is_work, without_wind_down
-from flo.functions._runtime.durable import operator_waits, refusals, saga
+from flo.functions._runtime.durable import operator_waits, refusals, rollback, saga
+from flo.functions._runtime.durable.probe import Probe
 from flo.functions._runtime.durable.replay import Replay
 from flo.functions._runtime.durable.steps import StepOptions, is_permanent
 from flo.functions._runtime.interruption.leftovers import Pending
@@ -52,6 +54,7 @@ from flo.functions._runtime.worker.run_cache import LONG_MAPS_MAX
 from flo.functions._store.defaults import may_vary
 from flo.functions._store.event_records import is_of_event
 from flo.functions._store.gateway import Gateway, verify_input
+from flo.functions._store.step_ids import ROLLBACK
 from flo.functions._store.value_limits import has_standard_limits
 from flo.functions._store.values import describe, text_of
 from flo.functions.app import Function
@@ -76,6 +79,7 @@ _MEASURED_STEPS = 1000
 """The size of a longer history is noted in case a map takes its run into the cache."""
 _LARGE = RunSizeClass.LARGE.value
 _FAILURES = (NextRunAction.AGAIN, NextRunAction.FAIL)
+_SUCCESSES = (NextRunAction.COMPLETE, NextRunAction.CONTINUE)
 _RELEASED = TaskOutcome(NextRunAction.RELEASE)
 _AFTER_TIMED_OUT_CODE = TaskOutcome(NextRunAction.RELEASE, amount=RETRY_MS)
 
@@ -105,6 +109,7 @@ class FunctionRunAttempt:
         self.slot = ConcurrencySlot(host)
         self.is_reporting = False
         self.stopped: StoppedCode | None = None
+        self._is_stop_noted = False
         self.error: BaseException | None = None
 
     def __str__(self) -> str:
@@ -129,8 +134,8 @@ class FunctionRunAttempt:
                 ending = _AFTER_TIMED_OUT_CODE
             else:
                 ending = await self._call()
-            if self.timeouts.has_expired:
-                ending = await self._after_timeout(ending)
+            if self.timeouts.has_expired or self._replay is not None:
+                ending = await self._after_code(ending)
             if ending.next in _FAILURES:
                 await self._keep_traceback(ending)
             if progress.is_used:
@@ -238,6 +243,7 @@ class FunctionRunAttempt:
         alive = [each for each in replay.cancelled if not each.done()]
         replay.cancelled.clear()
         replay.undos.clear()
+        self._journal.effects.clear()
         if alive:
             await asyncio.wait(alive, timeout=GRACE_S if self.timeouts.has_expired else _CLEANUP_S)
 
@@ -275,15 +281,32 @@ class FunctionRunAttempt:
         if not self.task.size_class:
             has_standard_limits.set(True)
         self._scope.handler.open()
-        running.set(build(RunningAttempt, (self._scope, None, self.task.failures + 1, attempts)))
+        running.set(
+            build(RunningAttempt, (self._scope, None, self.task.failures + 1, attempts, b"", None))
+        )
 
-    def note_stop(self, working: Pending) -> None:
+    def note_stop(self, working: Pending, *, is_lost: bool = True) -> None:
         """The task has lost its run, and `working`, which serves it, is about to end its code."""
         self._scope.is_cancelled = True
-        if self.stopped is None and self.timeouts.keeps_place:
+        if not self._is_stop_noted and (
+            self.timeouts.keeps_place or (self._may_be_undone and is_lost)
+        ):
+            self._is_stop_noted = True
             branches = {} if self._replay is None else self._replay.tree.branches
             tasks = [working, *(task for task, each in branches.items() if each.uses_context)]
-            self.stopped = StoppedCode(self._scope, self.task, self.timeouts, tasks)
+            tasks += () if self._replay is None else self._replay.shielded
+            stopped = StoppedCode(self._scope, self.task, self.timeouts, tasks)
+            self.stopped = stopped if self.timeouts.keeps_place else None
+
+    @property
+    def _may_be_undone(self) -> bool:
+        """Whether a rollback may wait for its code: its own, or its caller's."""
+        return bool(
+            self.task.parent
+            or self._journal.is_guarded
+            or self._journal.stop
+            or self._journal.effects
+        )
 
     def _note_refusal(self, error: FloError) -> None:
         is_lost = isinstance(error, LeaseLostError | NotFoundError)
@@ -294,8 +317,10 @@ class FunctionRunAttempt:
         has_timeout = bool(self._function._settings.task_ms)
         return self.timeouts.may_be_marked(has_timeout=has_timeout, steps=steps)
 
-    async def _after_timeout(self, ending: TaskOutcome) -> TaskOutcome:
+    async def _after_code(self, ending: TaskOutcome) -> TaskOutcome:
         await self.timeouts.wait_for_markers()
+        is_last = ending.next in _SUCCESSES or self._is_final(ending)
+        await self.timeouts.mark_code_left(for_rollbacks=self._may_be_undone, for_key=is_last)
         if ending.next is NextRunAction.CONTINUE and self.timeouts.forbids_work:
             return _AFTER_TIMED_OUT_CODE  # The next round would have no step that tells of it.
         return ending
@@ -359,7 +384,7 @@ class FunctionRunAttempt:
         # Every later task would make the same report.
         self._journal.discard()
         ending = TaskOutcome(NextRunAction.FAIL, describe(error))
-        if self._journal.undos and self._replay is not None and not self._replay.is_sealed:
+        if self._journal.needs_rollback and self._replay is not None and not self._replay.is_sealed:
             saga.begin(self._journal, self._journal.rollback or ending.output)
             ending = TaskOutcome(NextRunAction.RELEASE)
         try:
@@ -497,7 +522,11 @@ class FunctionRunAttempt:
         if self._function._policy.cached_runs or task.step_count > _MEASURED_STEPS:
             journal.nbytes += sum(len(step.id) + len(step.output) for step in steps)
         if self._may_meet_timed_out_code(steps) and await self.timeouts.is_marked():
-            return _AFTER_TIMED_OUT_CODE
+            began_ms = max((it.ended_ms for it in steps if it.id == ROLLBACK), default=0)
+            is_bounded = journal.rollback is not None and journal.compensates_on_cancel
+            if not is_bounded or self._host.gateway.now_ms() - began_ms < rollback.WAIT_MS:
+                return _AFTER_TIMED_OUT_CODE
+        self._scope.salts = journal.salts
         replay = self._replay = self._scope.replay = Replay(
             self._host, task, self._journal, self.slot, self._function._policy
         )
@@ -526,6 +555,12 @@ class FunctionRunAttempt:
         if self._scope.progress is not None:
             self._scope.progress.replay = replay
         ending = await self._replay_code(replay, is_resumed=is_resumed)
+        if replay.running:
+            limit_ms = self._function._settings.task_ms
+            left_s = (
+                max(0, self.timeouts.began_at + limit_ms / 1000 - monotonic()) if limit_ms else None
+            )
+            await replay.await_cut_code(0 if ending.next in _SUCCESSES else left_s)
         if replay.refusal is not None:
             self.error = replay.refusal
             self._log_failure(replay.refusal)
@@ -541,9 +576,9 @@ class FunctionRunAttempt:
         if not replay.is_sealed and (reason := self._misfit(replay, ending)):
             journal.keep_only_work()
             return blocked(reason)
-        if not has_failed and (not journal.undos or not await self._would_end(ending)):
+        if not has_failed and (not journal.needs_rollback or not await self._would_end(ending)):
             return ending
-        is_saga = journal.undos or replay.is_sealed
+        is_saga = journal.needs_rollback or replay.is_sealed
         return await self._roll_back(replay, ending) if is_saga else ending
 
     def _notes(self) -> Awaitable[list[RunHistoryEntry]]:
@@ -572,13 +607,32 @@ class FunctionRunAttempt:
         if journal.rollback is None:
             await self._keep_traceback(failure)
             saga.begin(journal, failure.output)
-        backoff_ms = settings.backoff_first_ms, settings.backoff_max_ms
-        rules = StepOptions(settings.attempts, backoff_ms, settings.task_ms or None)
-        rollback = saga.Rollback(self._host, self.task, journal, self.slot, replay.policy)
+        undoing = rollback.Rollback(self._host, self.task, journal, self.slot, replay.policy)
+        undoing.undos = replay.undos
         try:
-            return await rollback.run(replay.undos, rules)
+            return await undoing.run(settings.task_ms or None, partial(self._probe, replay))
         finally:
-            replay.cancelled += rollback.cancelled
+            replay.cancelled += undoing.cancelled
+
+    async def _probe(
+        self, replay: Replay, steps: Sequence[Step], results: dict[bytes, object]
+    ) -> Probe:
+        order = max(each.order for each in steps)
+        task = self.task._replace(memo=b"", order=order, step_count=len(steps))
+        other = FunctionRunAttempt(self._host, self._function, task)
+        other.slot.leave()
+        other._scope = self._scope
+        other._journal.load(steps)
+        probe = other._replay = Probe(self._host, task, other._journal, self.slot, replay.policy)
+        probe.encode_input, probe.trigger = replay.encode_input, replay.trigger
+        probe.upcasters = replay.upcasters
+        probe.prepare(results)
+        try:
+            await other._replay_code(probe, is_resumed=False)
+        finally:
+            probe.probe = other.error = None
+            replay.cancelled += probe.cancelled
+        return probe
 
     async def _replay_code(self, replay: Replay, *, is_resumed: bool) -> TaskOutcome:
         limit_ms = self._function._settings.task_ms
@@ -599,7 +653,8 @@ class FunctionRunAttempt:
 
         def interrupt() -> list[Pending]:
             replay.interrupt(late)
-            return [task for task, branch in replay.tree.branches.items() if branch.uses_context]
+            branches = replay.tree.branches.items()
+            return [*(task for task, branch in branches if branch.uses_context), *replay.shielded]
 
         if (limit := self._limit) is None:
             limit = ThreadCallTimeLimit(limit_ms, interrupt, self.timeouts.expired)
@@ -624,7 +679,9 @@ class FunctionRunAttempt:
         is_early = ending.next is NextRunAction.COMPLETE and replay.matcher.is_behind
         if is_early and not replay.tree.is_closed and replay.block_if_behind(has_ended=True):
             return
-        if self._is_final(ending) and (self._journal.undos or saga.may_register(replay.tree)):
+        if self._is_final(ending) and (
+            self._journal.needs_rollback or saga.may_register(replay.tree)
+        ):
             if (progress := self._journal.progress) is not None:
                 begun = filter(is_work, self._ahead or ())
                 self._missed = progress.first_unasked(begun, replay.tree.lagging)

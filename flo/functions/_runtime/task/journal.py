@@ -1,5 +1,6 @@
 """The steps of a run as one task knows them, and the reports that store the new ones."""
 
+import re
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Sequence
@@ -12,6 +13,7 @@ from flo.functions._editions import WorkerPolicy
 from flo.functions._history.conversions import TRACEBACK
 from flo.functions._runtime.determinism.progress import Progress
 from flo.functions._runtime.interruption.timed_out import TaskTimeouts
+from flo.functions._runtime.task.begun_steps import BegunSteps
 from flo.functions._runtime.task.early_events import EarlyEvents
 from flo.functions._runtime.task.stored_defaults import StoredDefaults
 from flo.functions._runtime.worker.host import WorkerRuntime
@@ -24,9 +26,11 @@ from flo.functions._store.step_fingerprints import (
 from flo.functions._store.step_ids import (
     ACCEPTED,
     COMPENSATE,
+    CUT,
     DEFAULTS,
     EARLY_EVENTS,
     MISMATCH,
+    REPEAT,
     ROLLBACK,
     ROLLED_BACK,
     UNASKED,
@@ -54,6 +58,7 @@ from flo.wire.run_terms import (
 )
 
 if TYPE_CHECKING:
+    from flo.functions._runtime.durable.effects import Effect
     from flo.functions._store.events import Triggers
 
 _STEP_BYTES = 96
@@ -74,6 +79,8 @@ _LEAVES_WAITS = (
     NextRunAction.RELEASE,
     NextRunAction.AGAIN,
 )
+_ERROR = re.compile(rb"[A-Z_]\w*(: |$)|[a-z]\w*: ")
+"""A dropped step has lost its status, so only its output tells a failure."""
 _FIRST_POLICY = WorkerPolicy()
 _NO_RULES = RunSchedulingRules()
 
@@ -129,10 +136,12 @@ class Journal:
     __slots__ = (
         "_abandoned",
         "_becomes_strict",
+        "_begun",
         "_defaults",
         "_early",
         "_emitted",
         "_had_undos",
+        "_has_undone",
         "_host",
         "_numbered",
         "_policy",
@@ -144,15 +153,19 @@ class Journal:
         "_unsent",
         "_unsettled",
         "early_from",
+        "effects",
         "expects_undo",
         "given_up",
         "has_advanced",
         "is_guarded",
         "is_stopped",
+        "is_storing",
         "is_strict",
+        "late_results",
         "marks",
         "memo",
         "mismatches",
+        "must_store",
         "nbytes",
         "new_marks",
         "new_progress",
@@ -162,6 +175,7 @@ class Journal:
         "postponement",
         "progress",
         "rollback",
+        "salts",
         "stop",
         "stored",
         "throttles_retries",
@@ -201,6 +215,16 @@ class Journal:
         """The names of the steps that have registered undos, in their order."""
         self._had_undos = False
         """Also by the steps that a retry has dropped."""
+        self._has_undone = False
+        self._begun: BegunSteps | None = None
+        self.effects: dict[bytes, Effect] = {}
+        self.late_results: dict[bytes, bytes] = {}
+        """Of steps that were cut off, by id."""
+        self.must_store = self.is_storing = False
+        """No step may begin before the next report, or the present one, has been stored."""
+        self.salts: dict[bytes, int] = {}
+        """What renews idempotency keys: by id, the number after the latest result that a retry has
+        dropped; and the `round`."""
         self.rollback: bytes | None = None
         """The error for which a rollback has begun."""
         self.marks = StepFingerprints(marks)
@@ -256,6 +280,26 @@ class Journal:
         if self._defaults is None:
             self._defaults = StoredDefaults()
         return self._defaults
+
+    @property
+    def round(self) -> int:
+        """The number of the first step since the run was rolled back and retried."""
+        return self.salts.get(ROLLED_BACK, 0)
+
+    @property
+    def begun(self) -> BegunSteps:
+        if self._begun is None:
+            self._begun = BegunSteps(self.marks, self.round)
+        return self._begun
+
+    def cut_effects(self) -> list["Effect"]:
+        """Those that may have begun, while the code has not reached the undo that follows them."""
+        found = (each for each in self.effects.values() if each.is_guessed and each.is_open)
+        return [it for it in found if not it.work or it.has_result or it.place.id in self.begun]
+
+    @property
+    def needs_rollback(self) -> bool:
+        return bool(self.undos or (self.effects and self.cut_effects()))
 
     @property
     def compensates_on_cancel(self) -> bool:
@@ -317,9 +361,12 @@ class Journal:
 
     def load(self, steps: Iterable[wire.Step]) -> None:
         for number, step in enumerate(steps):
-            if step.id[:1] == b"@" and self._load_mark(step):
+            if step.id[:1] == b"@" and self._load_mark(number, step):
                 continue
             if step.status >= StepStatus.ABANDONED:
+                is_dropped = step.status == StepStatus.DROPPED and step.kind == StepKind.STEP
+                if is_dropped and not _ERROR.match(step.output):
+                    self.salts[step.id] = number + 1
                 continue
             if step.id == EARLY_EVENTS:
                 self.early_from = number
@@ -342,22 +389,28 @@ class Journal:
         ]
         self.progress = Progress(self.stored, self._task.step_count, self.marks, self.given_up)
 
-    def _load_mark(self, step: wire.Step) -> bool:
+    def _load_mark(self, number: int, step: wire.Step) -> bool:
         """Notes a step of a saga, or defaults. Returns true if no replay will ask for it."""
         if step.id == DEFAULTS:
             self.defaults.load(step)
             return True
         is_dropped = step.status == StepStatus.DROPPED
+        if step.id.startswith(CUT):
+            self.late_results[step.id.removeprefix(CUT)] = step.output
+            return True
+        self._has_undone |= step.id.startswith(UNDO) and not step.id.startswith(REPEAT)
         is_retried = step.id == ROLLED_BACK or (step.id == ROLLBACK and is_dropped)
         self._had_undos |= step.id.startswith(COMPENSATE)
-        if is_retried and not (self._had_undos if is_dropped else self.undos):
+        if is_retried and not (self._has_undone or (self._had_undos if is_dropped else self.undos)):
             self.rollback = None  # The run was stopped before its first undo, and then retried.
         elif is_retried or (is_dropped and self.rollback is None and step.id.startswith(UNDO)):
             # The run was retried. Nobody knows which steps the undos have reversed, so none counts.
             self.stored.clear()
             self._unsettled.clear()
             self.mismatches.clear()
-            self.undos, self.rollback = {}, None
+            self.late_results.clear()
+            self.undos, self.rollback, self._has_undone = {}, None, False
+            self.salts[ROLLED_BACK] = number + 1
         elif step.id == ROLLBACK:
             self.rollback = step.output
         elif step.id.startswith(COMPENSATE) and not is_dropped:
@@ -463,7 +516,9 @@ class Journal:
             has_found = await self._search_events()
             if has_found and ending.next is NextRunAction.WAIT:
                 ending = TaskOutcome(NextRunAction.RELEASE, cache=ending.cache)
+        self.is_storing, self.must_store = self.must_store, False
         await self._report(ending)
+        self.is_storing = False
 
     async def _search_events(self) -> bool:
         """Ends open waits with events that came before them; returns whether there were any.
@@ -599,7 +654,7 @@ class Journal:
             # A stored result, or that of a call, may be one whose undo is not registered yet.
             waits = (each.step.kind for each in self._unsettled.values())
             is_asleep = ending.next is NextRunAction.WAIT and StepKind.CALL not in waits
-            wanted = bool(self.undos) or (self.expects_undo and not is_asleep)
+            wanted = self.needs_rollback or (self.expects_undo and not is_asleep)
         elif self.undos and self.stop is None:
             return None if self.memo == HAS_UNDOS else HAS_UNDOS
         if wanted == self.is_guarded or self.stop is not None:
@@ -673,6 +728,13 @@ class Journal:
     def _with_marks(self, body: wire.RunTaskReport) -> tuple[wire.RunTaskReport, int]:
         """Joins the two parts of the memo, if one of them has changed. Also returns the number of
         pages of marks that this report leaves in notes."""
+        if self.new_progress is not None:
+            self.marks.set_progress(self.new_progress)
+        if self._begun is not None:
+            for step in body.steps:
+                if step.status == _DONE:
+                    self._begun.remove(step.id)
+            self._begun.write(ends_task=body.next != NextRunAction.GO_ON or bool(self.rollback))
         if self._becomes_strict and body.next != NextRunAction.COMPLETE:
             self._becomes_strict, self.marks.is_changed = False, True
         if body.memo is not None:
@@ -723,8 +785,6 @@ class Journal:
                 notes=(*body.notes, wire.RunHistoryEntry(TRACEBACK, self.traceback))
             )
             self.traceback = None
-        if self.new_progress is not None:
-            self.marks.set_progress(self.new_progress)
         if ending.blocks:
             body = self._blocking(body)
         elif ending.cache:

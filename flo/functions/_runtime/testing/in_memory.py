@@ -290,6 +290,7 @@ class InMemoryGateway(Gateway):
         summary = blank._replace(change=run.order, order=run.order, priority=run.start.priority)
         summary = summary._replace(state=run.state, messages=sum(map(len, run.messages.values())))
         steps, summary = tuple(run.steps[body.first_step :]), summary._replace(run=body.run)
+        summary = summary._replace(taken_ms=0 if run.attempt is None else run.created_ms)
         return wire.RunDetails(summary, steps, run.output, input=run.start.input, notes=notes)
 
     async def start(self, target: Target, body: wire.RunStart) -> wire.RunStarted:

@@ -33,6 +33,7 @@ class TaskScope:
         "progress",
         "replay",
         "run",
+        "salts",
         "scheduled_ms",
         "trigger",
     )
@@ -45,6 +46,8 @@ class TaskScope:
         self.headers = task.headers
         self.created_ms = task.created_ms
         self.scheduled_ms = task.scheduled_ms
+        self.salts: dict[bytes, int] | None = None
+        """Those of the journal of a durable function."""
         self.trigger: TriggeringEvent | None = None
         self.is_cancelled = False
         """The task has lost its run."""
@@ -84,6 +87,10 @@ class RunningAttempt(NamedTuple):
     step: str | None
     attempt: int
     attempts: int
+    key: bytes | str = b""
+    """The idempotency key, or the id of the step from which it is derived."""
+    results: list[object] | None = None
+    """Of a step with an undo: gets the result, even if nobody awaits it any more."""
 
 
 running: ContextVar[RunningAttempt | None] = ContextVar("flo run", default=None)

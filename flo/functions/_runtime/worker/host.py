@@ -13,7 +13,7 @@ from flo._util.thread_pool import ThreadPool, ThreadPoolJob
 from flo.functions._runtime.interruption.time_limits import current_limit
 from flo.functions._runtime.interruption.timed_out import TimedOutCalls
 from flo.functions._runtime.user_code.middleware import with_middleware
-from flo.functions._runtime.user_code.scope import NOT_ENTERED
+from flo.functions._runtime.user_code.scope import NOT_ENTERED, running
 from flo.functions._runtime.worker.blocked import BlockedRuns
 from flo.functions._runtime.worker.run_cache import RunCache
 from flo.functions._runtime.worker.stalls import StallDetector
@@ -61,9 +61,12 @@ class WorkerRuntime:
 
     async def run_step(self, name: str, work: Callable[[], object]) -> object:
         """Tries a step once; `flo.testing` replaces steps by name."""
-        if _is_async(work):
+        if is_async(work):
             return await with_middleware(work, is_async=True)()
-        return await self.run_blocking(with_middleware(work, is_async=False))
+        work = with_middleware(work, is_async=False)
+        if (attempt := running.get()) is not None and attempt.results is not None:
+            work = partial(_keep_result, work, attempt.results)
+        return await self.run_blocking(work)
 
     async def read_secrets(self, names: Sequence[str]) -> Mapping[str, str]:
         return await reveal(self.gateway, names)
@@ -87,7 +90,13 @@ class WorkerRuntime:
         self._threads.close()
 
 
-def _is_async(work: Callable[[], object]) -> TypeGuard[Callable[[], Awaitable[object]]]:
+def _keep_result(work: Callable[[], object], results: list[object]) -> object:
+    if not isawaitable(result := work()):
+        results.append(result)
+    return result
+
+
+def is_async(work: Callable[[], object]) -> TypeGuard[Callable[[], Awaitable[object]]]:
     """`iscoroutinefunction`, in a fifth of its time for the partial of an `async def`."""
     code = work.func if type(work) is partial else work
     if type(code) is FunctionType and code.__code__.co_flags & CO_COROUTINE:

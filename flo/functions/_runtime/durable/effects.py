@@ -1,0 +1,87 @@
+"""Effects: the steps, calls and maps that have an undo. Their beginning is stored first."""
+
+import sys
+from collections.abc import Callable, Coroutine, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, cast
+
+from flo.exceptions import StepError
+from flo.functions._runtime.durable import steps
+from flo.functions._runtime.durable.branches import Branch
+from flo.functions._runtime.durable.lookahead import precedes_compensate
+from flo.functions._runtime.durable.replay import Replay
+from flo.functions._store.step_ids import COMPENSATE
+from flo.functions._store.values import Codec, cut
+from flo.wire.run_terms import NAME_BYTES_MAX, StepKind
+
+
+@dataclass(slots=True, eq=False)
+class Effect:
+    place: steps.StepHeader
+    codec: Codec[Any]
+    rules: steps.StepOptions
+    work: partial[Any] | None = None
+    """Of a step."""
+    values: Sequence[object] = ()
+    """The inputs of the children."""
+    is_map: bool = False
+    preceded_by: bytes = b""
+    """The key of the `ctx.compensate` before it."""
+    is_guessed: bool = False
+    """A `ctx.compensate` seems to follow it."""
+    is_open: bool = False
+    """The code has got neither its result nor a failure of its own."""
+    has_result: bool = False
+    returned_at: int = -1
+    """The run's number of steps when the code got the result."""
+
+    @property
+    def ids(self) -> list[bytes]:
+        """Those of its stored steps."""
+        if self.is_map:
+            return [self.place.part(at).id for at in range(len(self.values))]
+        return [self.place.id]
+
+
+def track(
+    replay: Replay, effect: Effect, operation: partial[Coroutine[Any, Any, Any]]
+) -> Coroutine[Any, Any, Any]:
+    """Notes an operation of a saga if it has an undo."""
+    branch, journal = replay.branch(), replay.journal
+    effect.preceded_by, branch.effect = branch.undo, None
+    if effect.rules.undo is None and journal.compensates_on_cancel:
+        effect.is_guessed = precedes_compensate(branch, sys._getframe(1))
+    if replay.tree.is_closed or not (effect.rules.undo or effect.is_guessed or branch.undo):
+        return operation()
+    journal.effects[effect.place.id] = branch.effect = effect
+    if (before := replay.undos.get(branch.undo)) is not None and before.effect is None:
+        replay.undos[branch.undo] = before._replace(effect=effect)
+    tracked = _run(replay, branch, effect, operation)
+    cast(Any, tracked).__name__ = operation.func.__name__  # It names the branch of a task.
+    return tracked
+
+
+async def _run(
+    replay: Replay, asker: Branch, effect: Effect, operation: Callable[[], Coroutine[Any, Any, Any]]
+) -> object:
+    journal, key = replay.journal, effect.place.id
+    asker.undo, effect.is_open = b"", True
+    if replay.probe is not None and key in replay.probe.results and not replay.probe.began.done():
+        return await replay.probe.answer(key)
+    if (undo := effect.rules.undo) is not None:
+        journal.stored.pop(COMPENSATE + key, None)
+        if key not in journal.undos and not (replay.failure or replay.tree.is_closed):
+            name = cut(f"compensate {undo.name}", NAME_BYTES_MAX)
+            steps.remember(
+                replay, steps.StepHeader(COMPENSATE + key, name, StepKind.VALUE.value), b""
+            )
+            journal.undos[key], journal.must_store = name, True
+    try:
+        result = await operation()
+    except StepError as error:
+        is_own = error.error_type not in (None, "TimeoutError")
+        effect.is_open = effect.is_map or effect.work is not None or not is_own
+        raise
+    effect.is_open, effect.returned_at = False, journal.count
+    return result
