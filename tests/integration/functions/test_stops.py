@@ -175,7 +175,7 @@ async def test_a_run_without_undos_ends_at_once(node, client, app, hotel):
         assert (await run.status()).state == "cancelled"
 
 
-async def test_a_second_cancel_ends_a_rollback_that_is_stuck(node, client, app, hotel):
+async def test_a_forced_cancel_ends_a_rollback_that_is_stuck(node, client, app, hotel):
     @app.function
     async def trip(ctx: Context) -> None:
         ctx.compensate(hotel.book, "a")
@@ -186,8 +186,10 @@ async def test_a_second_cancel_ends_a_rollback_that_is_stuck(node, client, app, 
     await in_state(run, "waiting")
     await run.cancel()
     await until(lambda: hotel.log)
-    assert not (await run.status()).ended
-    await run.cancel("give up")
+    assert not await run.cancel()
+    assert (await run.status()).rollback == "running"
+    await run.cancel("give up", force=True)
+    assert (await run.status()).rollback == "unfinished"
     assert await end_of(run) == ("cancelled", "give up")
 
 

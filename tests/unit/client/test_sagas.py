@@ -206,7 +206,9 @@ def test_a_function_without_undos_does_not_wait_for_its_branches(agency):
     assert [step.name for step in record(trip).steps] == ["book"]
 
 
-def test_an_undo_before_a_step_covers_the_cancel_of_a_task_group(agency):
+def test_an_undo_before_a_step_covers_the_cancel_of_a_task_group(agency, monkeypatch):
+    monkeypatch.setattr("flo.functions._runtime.durable.cut_code.GUESSED_SHIELD_S", 0.01)
+
     @App(edition=2).function
     async def trip(ctx: Context) -> None:
         async def flight():

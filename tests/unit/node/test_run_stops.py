@@ -8,7 +8,14 @@ from cluster import levels
 from cluster.primitives.table import REQUESTS, level_of
 from cluster.primitives.transfer import export_runs
 from flo.wire.messages import run as wire
-from flo.wire.messages.run_sagas import COMPENSATES, ROLLBACK, ROLLED_BACK
+from flo.wire.messages.run_sagas import (
+    COMPENSATES,
+    FINISHED,
+    ROLLBACK,
+    ROLLED_BACK,
+    UNDO,
+    UNFINISHED,
+)
 from flo.wire.run_terms import NextRunAction, RunControlAction, RunState, StepStatus
 from tests.support.builds import interpreted_only
 from tests.unit.node import small_cluster
@@ -62,13 +69,33 @@ async def test_a_cancelled_saga_ends_after_its_rollback(runs, is_paused):
         each.audit()
 
 
-def test_a_second_cancel_ends_the_rollback_and_a_retry_can_be_cancelled_again(runs):
+def test_a_second_cancel_spares_the_rollback_and_a_retry_can_be_cancelled_again(runs):
     runs.define()
     run = saga(runs)
-    for _ in range(2):
-        assert runs.order(run, RunControlAction.CANCEL).state == RunState.READY
-        assert runs.order(run, RunControlAction.CANCEL).state == RunState.CANCELLED
-        runs.order(run, RunControlAction.RETRY)
+    assert runs.order(run, RunControlAction.CANCEL) == (True, RunState.READY)
+    assert runs.order(run, RunControlAction.CANCEL) == (False, RunState.READY)
+    assert runs.order(run, RunControlAction.FORCE_CANCEL) == (True, RunState.CANCELLED)
+    runs.order(run, RunControlAction.RETRY)
+    assert runs.order(run, RunControlAction.CANCEL) == (True, RunState.READY)
+    roll_back(runs)
+    summary = runs.get(run).summary
+    assert (summary.state, summary.rollback) == (RunState.CANCELLED, FINISHED)
+
+
+async def test_the_failed_undo_of_an_earlier_worker_is_continued_also_after_an_import(runs):
+    runs.define()
+    run = saga(runs)
+    runs.order(run, RunControlAction.CANCEL)
+    failed = done(UNDO + b"1", b"closed")._replace(name=b"refund", status=StepStatus.FAILED)
+    runs.report(runs.take()[0], NextRunAction.FAIL, steps=(failed, done(ROLLED_BACK)))
+    for each in (await copy_of(runs), runs):
+        (listed,) = each.ask(wire.RunList(NS, 1, b"f", detailed=True)).runs
+        assert (listed.rollback, listed.not_undone) == (UNFINISHED, b"refund failed: closed")
+        each.order(run, RunControlAction.RETRY)
+        assert ROLLED_BACK not in ids_of(each, run)
+        roll_back(each)
+        assert (each.state(run), each.get(run).summary.rollback) == (RunState.READY, 0)
+        each.audit()
 
 
 @pytest.mark.parametrize(

@@ -21,11 +21,15 @@ if TYPE_CHECKING:
 
 SHIELD_S = 30.0
 """How long async code goes on, as a cancellation would not stop a request that it has sent."""
+GUESSED_SHIELD_S = 5.0
+"""The same beside a `ctx.compensate`, which may belong to another step."""
 RESULT_S = 60.0
 """How long a task waits for the result. A rollback waits longer for the end of the code."""
 
 
-async def shielded(replay: Replay, work: Awaitable[object], results: list[object]) -> object:
+async def shielded(
+    replay: Replay, work: Awaitable[object], results: list[object], *, is_declared: bool
+) -> object:
     """Runs the async code of an effect."""
 
     def note(task: Pending) -> None:
@@ -40,7 +44,9 @@ async def shielded(replay: Replay, work: Awaitable[object], results: list[object
         return await asyncio.shield(task)
     finally:
         if not task.done():
-            timer = task.get_loop().call_later(SHIELD_S, task.cancel)
+            timer = task.get_loop().call_later(
+                SHIELD_S if is_declared else GUESSED_SHIELD_S, task.cancel
+            )
             task.add_done_callback(lambda _: timer.cancel())
         del task  # Its error's traceback holds this frame.
 

@@ -4,11 +4,13 @@ import dis
 from collections.abc import Iterator
 from functools import lru_cache
 from inspect import CO_COROUTINE
+from itertools import pairwise
 from types import CodeType, FrameType
 
 from flo.functions._runtime.durable.branches import Branch
 
 _WORK = {"step", "call", "map", "sleep", "sleep_until", "receive", "wait_for", "wait_for_event"}
+_OF_CONTEXTS = ("flo.functions.context", "flo.functions.blocking")
 _OF_AWAITS = ("SEND", "YIELD_VALUE", "RESUME")
 _NO_NEXT = ("JUMP_FORWARD", "JUMP_BACKWARD", "RAISE_VARARGS", "RERAISE")
 
@@ -19,8 +21,40 @@ def precedes_compensate(branch: Branch, frame: FrameType | None) -> bool:
         if not str(each.f_globals.get("__name__")).startswith(("flo.", "asyncio.")):
             found = _look_ahead(each.f_code, each.f_lasti)
             if found is not None:
-                return found
+                return found and asks_context(each)
     return False
+
+
+def asks_context(frame: FrameType) -> bool:
+    """Whether its code has `ctx.compensate`. Other objects may have a method of that name too."""
+    return any(
+        not name or type(frame.f_locals.get(name)).__module__ in _OF_CONTEXTS
+        for name in _receivers(frame.f_code)
+    )
+
+
+@lru_cache(maxsize=1024)
+def _receivers(code: CodeType) -> list[str]:
+    """The variables whose `compensate` it uses; empty for `options()` or the like of `self.ctx`."""
+    found: list[str] = []
+    for before, this in pairwise(
+        it for it in dis.get_instructions(code) if it.opname != "EXTENDED_ARG"
+    ):
+        if this.argval == "compensate" and this.opname.startswith("LOAD_"):
+            # Since Python 3.13 one instruction may load two variables.
+            name = str(before.argval[-1] if isinstance(before.argval, tuple) else before.argval)
+            is_attribute = before.opname == "LOAD_ATTR" and name.endswith(("ctx", "context"))
+            has_options = before.opname.startswith("CALL") and "options" in code.co_names
+            found.append("" if is_attribute or has_options else name)
+    return found
+
+
+def frames_of(task: object) -> Iterator[FrameType]:
+    """Of a suspended task, from the outside in."""
+    inner: object = getattr(task, "get_coro", lambda: None)()
+    while isinstance(frame := getattr(inner, "cr_frame", None), FrameType):
+        yield frame
+        inner = getattr(inner, "cr_await", None)
 
 
 def _callers(branch: Branch | None, frame: FrameType | None) -> Iterator[FrameType]:
@@ -28,12 +62,7 @@ def _callers(branch: Branch | None, frame: FrameType | None) -> Iterator[FrameTy
     while branch is not None:
         frame, is_in_task = branch.thread_frame or frame, False
         if frame is None:
-            frames: list[FrameType] = []
-            inner: object = getattr(branch.task, "get_coro", lambda: None)()
-            while isinstance(found := getattr(inner, "cr_frame", None), FrameType):
-                frames.append(found)
-                inner = getattr(inner, "cr_await", None)
-            yield from reversed(frames)
+            yield from reversed(list(frames_of(branch.task)))
         while frame is not None and (frame.f_code.co_flags & CO_COROUTINE or not is_in_task):
             is_in_task = bool(frame.f_code.co_flags & CO_COROUTINE)
             yield frame

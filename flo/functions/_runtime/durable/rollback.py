@@ -11,7 +11,7 @@ from zlib import crc32
 from flo._rpc.retry_loop import insist
 from flo.exceptions import StepError, ValidationError
 from flo.functions._runtime.durable import children, steps
-from flo.functions._runtime.durable.cut_code import SHIELD_S
+from flo.functions._runtime.durable.cut_code import RESULT_S
 from flo.functions._runtime.durable.effects import Effect
 from flo.functions._runtime.durable.probe import Probe
 from flo.functions._runtime.durable.replay import Replay
@@ -285,7 +285,7 @@ class Rollback(Replay):
         is_unstorable = any(each.status != _FAILED for each in self._by_id[effect.place.id])
         if end.output is not None or is_unstorable:
             return [end]
-        ms = max(rules.timeout_ms or WAIT_MS, round(1000 * SHIELD_S))
+        ms = max(rules.timeout_ms or 0, round(1000 * RESULT_S))
         rules = rules._replace(timeout_ms=ms, attempts=min(rules.attempts, 3))
         again = Compensation(f"repeat {text_of(effect.place.name)}", effect.work, rules)
         output = await self._execute(

@@ -1,16 +1,14 @@
 """The undos of a durable function, and how its code tells that it is a saga."""
 
-import dis
 import sys
 from functools import partial
 from inspect import CO_COROUTINE
-from itertools import pairwise
-from types import FrameType
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from flo.functions._runtime.durable import refusals, steps
 from flo.functions._runtime.durable.branches import BranchTree
 from flo.functions._runtime.durable.effects import Effect
+from flo.functions._runtime.durable.lookahead import asks_context, frames_of
 from flo.functions._runtime.durable.replay import Replay
 from flo.functions._runtime.task.journal import (
     Journal,
@@ -20,6 +18,9 @@ from flo.functions._store.step_ids import COMPENSATE, ROLLBACK
 from flo.functions.app import Function
 from flo.wire.messages.run import NewStep
 from flo.wire.run_terms import StepKind, StepStatus
+
+if TYPE_CHECKING:
+    from types import FrameType
 
 _VALUE, _DONE = StepKind.VALUE.value, StepStatus.DONE.value
 
@@ -101,24 +102,8 @@ def foresee(replay: Replay) -> None:
 def may_register(tree: BranchTree) -> bool:
     """Whether the code of a living branch has `ctx.compensate`. If a branch fails before any has
     registered an undo, only this tells a saga from a function that shall fail at once."""
-    for task in tree.branches:
-        inner: object = getattr(task, "get_coro", lambda: None)()
-        while isinstance(frame := getattr(inner, "cr_frame", None), FrameType):
-            if "compensate" in frame.f_code.co_names and _asks_context(frame):
-                return True
-            inner = getattr(inner, "cr_await", None)
-    return False
-
-
-def _asks_context(frame: FrameType) -> bool:
-    """The program's own objects may have a method of that name too."""
-    for before, this in pairwise(dis.get_instructions(frame.f_code)):
-        if this.argval == "compensate" and this.opname.startswith("LOAD_"):
-            # Since Python 3.13 one instruction may load two variables.
-            name = before.argval[-1] if isinstance(before.argval, tuple) else before.argval
-            if type(frame.f_locals.get(str(name))).__module__ == "flo.functions.context":
-                return True
-    return False
+    frames = (frame for task in tree.branches for frame in frames_of(task))
+    return any("compensate" in each.f_code.co_names and asks_context(each) for each in frames)
 
 
 def begin(journal: Journal, error: bytes) -> None:

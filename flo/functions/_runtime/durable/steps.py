@@ -135,6 +135,8 @@ async def step(
         tries += 1
         pause, entry = entry, stored.pop(place.part(tries).id, None) if stored else None
         if entry is None:
+            if effect is not None and replay.journal.needs_guard:
+                replay.journal.must_store = True  # The guard shares the report of the beginning.
             if not replay.may_begin():
                 await replay.begin(place.id)
             if pause is not None and replay.journal.throttles_retries:
@@ -209,7 +211,7 @@ async def _try(
         if rules.timeout_ms is not None:
             begun = limited(begun, rules.timeout_ms, replay.journal.timeouts.expired)
         if results is not None and is_async(work):
-            begun = cut_code.shielded(replay, begun, results)
+            begun = cut_code.shielded(replay, begun, results, is_declared=bool(rules.undo))
         result = await begun
     except FAILURES as error:
         if is_interruption(error) or isinstance(error, TimeoutError):

@@ -357,7 +357,7 @@ class Journal:
             return True
         if self.is_guarded or not self._policy.compensate_on_cancel or self.stop is not None:
             return False
-        return self.expects_undo or bool(self.undos)
+        return not self.must_store and (self.expects_undo or bool(self.undos))
 
     def load(self, steps: Iterable[wire.Step]) -> None:
         for number, step in enumerate(steps):

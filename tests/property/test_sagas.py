@@ -1,0 +1,229 @@
+"""When a saga has ended without success, every effect that began was undone after it ended, or the
+run says which was not."""
+
+import asyncio
+import logging
+from functools import wraps
+from random import Random
+
+import pytest
+
+import flo.testing
+from flo import App, Context, NonRetryableError, current_run
+from flo.functions import blocking
+from tests.property.sagas.bank import Bank
+from tests.property.sagas.trial import Trial
+from tests.property.sagas.world import World, simulate
+
+
+@pytest.fixture(autouse=True)
+def _no_tracebacks(caplog):
+    caplog.set_level(logging.CRITICAL, "flo.worker")
+
+
+@pytest.fixture
+def app():
+    return App("shop", edition=2)
+
+
+@pytest.fixture
+def bank():
+    return Bank()
+
+
+def simulated(test):
+    @wraps(test)
+    def run(**fixtures):
+        simulate(test(**fixtures), Random(0))
+
+    return run
+
+
+async def start(app, function, *, seconds=3):
+    world = World(Random(0), app, lambda: seconds)
+    return world, await world.start(function)
+
+
+def kinds(bank):
+    return [entry[1] for entry in bank.log]
+
+
+@pytest.mark.parametrize("first", range(0, 1000, 25))
+@pytest.mark.nightly(after=1)
+def test_the_books_of_random_sagas_balance(first):
+    for seed in range(first, first + 25):
+        assert not Trial(seed).breaches, f"python -m tests.property.sagas {seed}"
+
+
+@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.nightly
+def test_they_balance_after_a_crash_at_every_report(seed):
+    for crash in range(2, 2 * Trial(seed, set()).world.reports + 2):
+        assert not Trial(seed, {crash}).breaches, crash
+
+
+@pytest.mark.parametrize("seconds", [0, 1])
+@pytest.mark.parametrize("form", ["declared", "before", "after"])
+@simulated
+async def test_a_step_with_an_undo_costs_at_most_one_more_commit(app, bank, form, seconds):
+    async def plain(ctx):
+        await ctx.step(bank.charge, "a")
+
+    async def declared(ctx):
+        await plain(ctx.options(undo=bank.refund_key))
+
+    async def before(ctx):
+        ctx.compensate(bank.refund_key)
+        await plain(ctx)
+
+    async def after(ctx):
+        await plain(ctx)
+        ctx.compensate(bank.refund_key)
+
+    @app.function
+    async def order(ctx: Context) -> None:
+        ctx.compensate(bank.refund_key)
+        for _ in range(10):
+            await pay(ctx)
+
+    reports = []
+    for pay in (plain, {"declared": declared, "before": before, "after": after}[form]):
+        world, run = await start(app, order, seconds=seconds)
+        assert (await world.end_of(run)).state == "completed", pay
+        reports.append(world.reports)
+    assert reports[0] < reports[1] <= reports[0] + 10
+
+
+@pytest.mark.parametrize("cut", ["first", "timeout", "asyncio.timeout"])
+@simulated
+async def test_the_undo_after_a_cut_step_gets_its_late_result(app, bank, cut):
+    @app.function(attempts=1)
+    async def order(ctx: Context) -> None:
+        async with asyncio.timeout(1 if cut == "asyncio.timeout" else None):
+            charge = ctx.options(timeout=1 if cut == "timeout" else None).step(bank.charge, "a")
+            receipt = await (ctx.first(charge, ctx.sleep(1)) if cut == "first" else charge)
+        if receipt is None:
+            raise NonRetryableError("too slow")
+        ctx.options(attempts=5).compensate(bank.refund_receipt, receipt)
+
+    world, run = await start(app, order)
+    assert (await world.end_of(run)).rollback == "finished"
+    assert (kinds(bank), bank.standing) == (["charge", "refund"], {})
+
+
+def test_a_def_function_undoes_the_loser_of_a_race(app, bank):
+    @app.function
+    def order(ctx: blocking.Context) -> None:
+        def pay():
+            ctx.compensate(bank.refund_receipt, ctx.step(bank.request, "a", 0.2))
+
+        ctx.options(undo=bank.refund_key).step(bank.request, "b", 0)
+        ctx.first(pay, lambda: ctx.step(bank.decline, 0.05))
+
+    assert flo.testing.record(order).compensations == ["refund_receipt", "refund_key"]
+    assert not bank.standing
+
+
+@pytest.mark.parametrize("way", ["step", "call"])
+@simulated
+async def test_code_that_outlasts_the_wait_is_undone_when_the_rollback_continues(app, bank, way):
+    charge = app.function(bank.charge)
+
+    @app.function
+    async def order(ctx: Context) -> None:
+        undone = ctx.options(undo=bank.refund_key)
+        await undone.step(bank.request, "quick", 0)
+        await ctx.first(getattr(undone, way)(charge, "slow"), ctx.step(bank.decline, 1))
+
+    world, run = await start(app, order, seconds=400)
+    assert "still executing" in (await world.end_of(run)).not_undone
+    assert kinds(bank) == ["charge", "refund"]
+    assert await run.roll_back()
+    assert (await world.end_of(run)).rollback == "finished"
+    assert (kinds(bank), bank.standing) == (["charge", "refund"] * 2, {})
+    assert not await run.roll_back()
+
+
+@pytest.mark.parametrize("guards", [True, False])
+@simulated
+async def test_a_retry_restarts_only_after_the_refund_or_its_patch(app, bank, guards):
+    @app.function(compensate_on_cancel=guards)
+    async def order(ctx: Context) -> None:
+        await ctx.options(undo=bank.refund_key).step(bank.charge, "a")
+        await ctx.step(bank.decline, 0)
+
+    bank.refuses_refunds = True
+    world, run = await start(app, order)
+    first = await world.end_of(run)
+    assert first.not_undone == "refund_key failed: NonRetryableError: the bank is closed"
+    await run.retry()
+    assert (await world.end_of(run)).error == first.error
+    assert len(bank.standing) == 2 - guards
+    await run.patch((await run.details()).steps[-2].number, None)
+    await run.retry()
+    await world.end_of(run)
+    assert len(bank.standing) == 3 - guards
+
+
+@pytest.mark.parametrize(("fails", "after_s"), [(True, 3), (False, 62)])
+@simulated
+async def test_a_further_cancel_stops_only_a_failed_or_long_undo(app, fails, after_s):
+    async def refund():
+        await asyncio.sleep(2 if fails else 100)
+        raise ConnectionError
+
+    @app.function(deadline=1)
+    async def order(ctx: Context) -> None:
+        ctx.compensate(refund)
+        await ctx.receive("paid")
+
+    _, run = await start(app, order)
+    await asyncio.sleep(after_s - 2 + fails)
+    assert not await run.cancel()
+    await asyncio.sleep(2)
+    assert await run.cancel()
+    assert (await run.status()).rollback == "unfinished"
+
+
+@simulated
+async def test_a_key_changes_only_with_the_round_or_a_discarded_result(app):
+    keys = []
+
+    async def charge() -> None:
+        keys.append(current_run().idempotency_key)
+        if len(keys) in (2, 3):
+            raise ConnectionError
+
+    @app.function(attempts=2)
+    async def order(ctx: Context, is_again: bool | None) -> None:
+        await ctx.step(charge)
+        if not is_again:
+            ctx.continue_as_new(True)
+
+    world, run = await start(app, order)
+    for from_step in (None, 0):
+        await world.end_of(run)
+        await run.retry(from_step)
+    await world.end_of(run)
+    assert [keys.index(each) for each in keys] == [0, 1, 1, 1, 4]
+
+
+@simulated
+async def test_the_next_run_of_a_key_waits_for_a_losing_thread(app, bank):
+    @app.function(concurrency=1)
+    async def race(ctx: Context) -> None:
+        await ctx.first(ctx.step(bank.charge, "a"), ctx.sleep(0.1))
+
+    world, _ = await start(app, race)
+    await world.end_of(await world.start(race))
+    await asyncio.sleep(3)
+    assert bank.log[1][0] - bank.log[0][0] >= 3
+
+
+def test_an_undo_that_cannot_take_the_arguments_is_refused_before_its_step(app, bank):
+    @app.function
+    async def order(ctx: Context) -> None:
+        await ctx.options(undo=bank.refund_receipt).step(bank.request, "a", 0)
+
+    assert "let it take the result, and then" in flo.testing.record(order).error
+    assert not bank.log
