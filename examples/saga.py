@@ -25,15 +25,15 @@ async def book(part: str) -> str:
     return part
 
 
-async def cancel(booking: str) -> None:
-    print("cancelled:", booking)
+async def cancel(booking: str | None, _part: str) -> None:
+    if booking is not None:  # Else a real agency is asked by `current_run().idempotency_key`.
+        print("cancelled:", booking)
 
 
 @app.function
 async def trip(ctx: Context, parts: list[str]) -> None:
     for part in parts:
-        booking = await ctx.step(book, part)
-        ctx.compensate(cancel, booking)  # It runs if the trip fails or is cancelled.
+        await ctx.options(undo=cancel).step(book, part)
 
 
 async def main(endpoints: str = "localhost:9000,localhost:9001,localhost:9002") -> None:

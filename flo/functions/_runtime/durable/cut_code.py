@@ -25,6 +25,7 @@ GUESSED_SHIELD_S = 5.0
 """The same beside a `ctx.compensate`, which may belong to another step."""
 RESULT_S = 60.0
 """How long a task waits for the result. A rollback waits longer for the end of the code."""
+_LOOK_S = 0.25
 
 
 async def shielded(
@@ -74,8 +75,11 @@ async def _store_result(
     replay: Replay, effect: "Effect", left: list[Pending], results: list[object]
 ) -> None:
     journal, (step_id, name, _) = replay.journal, effect.place
-    if left:
-        await asyncio.wait(left, timeout=RESULT_S)
+    for _ in range(round(RESULT_S / _LOOK_S)):
+        # A worker's stop does not wait for timed-out code.
+        if not left or (replay.host.stopping and journal.timeouts.has_expired):
+            break
+        left = list((await asyncio.wait(left, timeout=_LOOK_S))[1])
     replay.running -= 1
     # Only once, since each new step gives the run new attempts.
     if results and step_id not in journal.late_results:
