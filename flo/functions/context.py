@@ -303,9 +303,9 @@ class Context:
         call = partial(steps.call, self._replay, place, function, start, ms, inherits=inherits)
         if not self._is_saga:
             return call()
-        return self._track(
-            Effect(place, result_codec(function), self._rules, values=(value,)), call
-        )
+        effect = Effect(place, result_codec(function), self._rules, values=(value,))
+        effect.is_job = isinstance(function, Function) and not function._has_context
+        return self._track(effect, call)
 
     @overload
     def map(

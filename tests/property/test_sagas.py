@@ -55,6 +55,11 @@ def test_the_books_of_random_sagas_balance(first):
         assert not Trial(seed).breaches, f"python -m tests.property.sagas {seed}"
 
 
+@pytest.mark.parametrize("seed", [670, 675], ids=["unfinished child", "caught failure of a map"])
+def test_they_balance_in_rare_cases(seed):
+    assert not Trial(seed).breaches
+
+
 @pytest.mark.parametrize("seed", range(12))
 @pytest.mark.nightly
 def test_they_balance_after_a_crash_at_every_report(seed):

@@ -108,9 +108,6 @@ _OWES_AT: Final = 47
 _QUEUE_AT: Final = 48
 _ACTOR_AT: Final = 49
 _ROLLBACK_AT: Final = 50
-_RESTARTS_AT: Final = 51
-_STOPPED_TASK_AT: Final = 52
-_STOPPED_UNTIL_MS_AT: Final = 53
 
 
 class Run:
@@ -254,13 +251,9 @@ class Run:
         """The name of the queue of its lane in which it stands; see `lanes.py`."""
         self.actor: bytes = row[_ACTOR_AT] if len(row) > _OWES_AT else b""
         """The lane of the actor that it holds or waits for."""
-        is_whole = len(row) > _ROLLBACK_AT
-        self.rollback: int = row[_ROLLBACK_AT] if is_whole else 0
-        self.restarts: bool = row[_RESTARTS_AT] if is_whole else False
-        """A retry waits for its rollback to finish."""
-        self.stopped_task: int = row[_STOPPED_TASK_AT] if is_whole else 0
-        self.stopped_until_ms: int = row[_STOPPED_UNTIL_MS_AT] if is_whole else 0
-        """The lease of a task whose code may still execute; see `stopped_code.py`."""
+        last: tuple[int, bool, int, int] = row[_ROLLBACK_AT:] or (0, False, 0, 0)
+        self.rollback, self.restarts, self.stopped_task, self.stopped_until_ms = last
+        """A run `restarts` when its rollback has finished. `stopped_code.py` has the last two."""
         self.is_unsettled = False
         """Whether `save` must settle its lane. It is not stored."""
 

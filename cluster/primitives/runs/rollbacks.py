@@ -11,6 +11,7 @@ from cluster.primitives.runs.steps import TRY, Step, read_step
 from flo.wire.messages.run_memos import split_memo
 from flo.wire.messages.run_sagas import (
     FINISHED,
+    REPEAT,
     ROLLBACK,
     ROLLED_BACK,
     RUNNING,
@@ -70,4 +71,5 @@ def is_stuck(txn: ReadTransaction, run: Run, now_ms: int) -> bool:
     if last is None or not _is_inside(last):
         return False
     is_long = run.state == HELD and now_ms - max(last.ended_ms, run.taken_ms) > _LONG_UNDO_MS
-    return is_long or last.kind == TRY or failed_undo(txn, run) is not None
+    is_retried = last.kind == TRY and not last.id.startswith(REPEAT)
+    return is_long or is_retried or failed_undo(txn, run) is not None

@@ -4,14 +4,15 @@ from collections.abc import Mapping
 from hashlib import blake2b
 
 from flo.wire.messages.run_sagas import CUT as CUT
+from flo.wire.messages.run_sagas import REPEAT as REPEAT
 from flo.wire.messages.run_sagas import ROLLBACK as ROLLBACK
 from flo.wire.messages.run_sagas import ROLLED_BACK as ROLLED_BACK
 from flo.wire.messages.run_sagas import UNDO as UNDO
 
 COMPENSATE = b"@compensate/"
 """It begins the id of the step that registers an undo."""
-REPEAT, NO_EFFECT = UNDO + b"@repeat/", b"@failed"
-"""A rollback repeats a step for its result. The second is the output after a permanent error."""
+NO_EFFECT = b"@failed"
+"""The output of a `REPEAT` after a permanent error."""
 RUNNING, LEFT = UNDO + b"@running/", UNDO + b"@left/"
 """With the id of a step or call that a rollback cannot undo: since it goes on, or otherwise."""
 DEFAULTS = b"@defaults"

@@ -13,6 +13,8 @@ ROLLED_BACK: Final = b"@rolled-back"
 last what was not undone, a line for each."""
 UNDO: Final = b"@undo/"
 """It begins the ids of the steps between them."""
+REPEAT: Final = UNDO + b"@repeat/"
+"""With the id of a step that was cut off, and that a rollback repeats for its result."""
 CUT: Final = b"@cut/"
 """With the id of a step: the result that its code has returned after it was cut off."""
 

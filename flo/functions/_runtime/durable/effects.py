@@ -26,12 +26,14 @@ class Effect:
     values: Sequence[object] = ()
     """The inputs of the children."""
     is_map: bool = False
+    is_job: bool = False
+    """A child that can have no rollback of its own."""
     preceded_by: bytes = b""
     """The key of the `ctx.compensate` before it."""
     is_guessed: bool = False
     """A `ctx.compensate` seems to follow it."""
     is_open: bool = False
-    """The code has got neither its result nor a failure of its own."""
+    """The code has got neither its result, nor the error of a job that has failed by itself."""
     has_result: bool = False
     returned_at: int = -1
     """The run's number of steps when the code got the result."""
@@ -80,8 +82,7 @@ async def _run(
     try:
         result = await operation()
     except StepError as error:
-        is_own = error.error_type not in (None, "TimeoutError")
-        effect.is_open = effect.is_map or effect.work is not None or not is_own
+        effect.is_open = not effect.is_job or error.error_type in (None, "TimeoutError")
         raise
     effect.is_open, effect.returned_at = False, journal.count
     return result

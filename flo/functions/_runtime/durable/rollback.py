@@ -16,6 +16,7 @@ from flo.functions._runtime.durable.effects import Effect
 from flo.functions._runtime.durable.probe import Probe
 from flo.functions._runtime.durable.replay import Replay
 from flo.functions._runtime.durable.saga import Compensation
+from flo.functions._runtime.interruption.time_limits import TIMEOUT_ERROR
 from flo.functions._runtime.task.journal import GO_ON, JournalStepEntry, TaskOutcome
 from flo.functions._store.step_ids import (
     LEFT,
@@ -44,6 +45,7 @@ WAIT_MS = 300_000
 """How long a rollback waits for executing code, and for the rollbacks of children."""
 _STEP, _VALUE = StepKind.STEP.value, StepKind.VALUE.value
 _DONE, _FAILED = StepStatus.DONE.value, StepStatus.FAILED.value
+_OWN_FAILURES = (b"failed", b"refused")
 _UNKNOWN_UNDO = (
     "it was cut off, and the ctx.compensate after it {}: undo it yourself and patch this step, and"
     " declare its undo with ctx.options(undo=...)"
@@ -277,6 +279,8 @@ class Rollback(Replay):
         """Empty if nothing has begun. A step without a result is repeated."""
         if effect.work is None:
             calls = [self._by_id[each][-1] for each in effect.ids if self._by_id[each]]
+            if all(it.detail in _OWN_FAILURES and TIMEOUT_ERROR not in it.output for it in calls):
+                return []
             ends = [await self._end_of_call(each) for each in calls]
             while ends and ends[-1] is None:
                 ends.pop()

@@ -448,6 +448,12 @@ async def call(
     return _outcome(replay, entry, result_codec(target), "result")
 
 
+def _mark_of_input(replay: Replay, value: object, rules: StepOptions) -> StepFingerprint:
+    mark = mark_of_values((value, None), replay.secrets)
+    mark.compares_arguments = rules.compare_arguments
+    return mark
+
+
 async def call_each(
     replay: Replay,
     place: StepHeader,
@@ -463,19 +469,19 @@ async def call_each(
     window: dict[int, JournalStepEntry] = {}
     begun, ms = 0, rules.timeout_ms
     open_maps = replay.journal.open_map(place.id, len(values))
-    is_checked = any(place.part(at).id in stored for at in range(min(limit, len(values))))
+    is_checked = replay.is_sealed or any(
+        place.part(at).id in stored for at in range(min(limit, len(values)))
+    )
     try:
         while begun < len(values) or window:
             numbers = range(begun, min(len(values), begun + limit - len(window)))
             begun = numbers.stop
             for at in numbers:
-                mark = mark_of_values((values[at], None), replay.secrets)
-                mark.compares_arguments = rules.compare_arguments
-                replay.ask(place.part(at).id, mark)
+                replay.ask(place.part(at).id, _mark_of_input(replay, values[at], rules))
             # Stored calls may follow one that was abandoned or dropped. While the replay is
             # behind, what it adds is not reported.
             is_new = any(place.part(at).id not in stored for at in numbers)
-            if is_new and (replay.failure or not replay.matcher.is_behind):
+            if is_new and not replay.is_sealed and (replay.failure or not replay.matcher.is_behind):
                 await replay.begin(place.id)
             replay.check_open()
             if not is_checked:
@@ -484,7 +490,9 @@ async def call_each(
                 await map_limits.check_values(replay, target, values)
             for at in numbers:
                 entry = stored.pop(place.part(at).id, None)
-                if entry is None:
+                if entry is None and replay.is_sealed:  # The code must see the ends of the others.
+                    entry = JournalStepEntry(NewStep(*place.part(at), _OPEN))
+                elif entry is None:
                     start = replay.host.gateway.new_start(
                         target, values[at], parent=replay.task.headers
                     )
