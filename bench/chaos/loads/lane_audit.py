@@ -138,4 +138,5 @@ class LaneAudit:
             most = lanes.capacity(rules, lane, queue.needs)
             assert bool(queue.rank) == (most > 0), "a lane withholds a run, or offers one too many"
             assert queue.ready == min(most, queue.count)
-            assert not (queue.needs & lanes.PLACE and flow_control.reserves(rules))
+            if rules.has_lanes or rules.key:  # Else former rules have left the queue.
+                assert not (queue.needs & lanes.PLACE and flow_control.reserves(rules))
