@@ -201,7 +201,12 @@ class Context:
     ) -> None:
         """Registers a compensation, which undoes earlier work if the run fails permanently.
 
-        Prefer `options(undo=...)` for a step or call, which also covers one that has failed.
+        Prefer `options(undo=...)` for a step or call. With `compensate_on_cancel`, Flo guesses from
+        bytecode which one this call follows, and executes `undo` also if that was cut off. A step
+        without a result is repeated first. A child's missing result is None, and passing that on
+        leaves the rollback unfinished. After a failed step, or a failed `gather` of several, the
+        call is not reached. `undo` has the idempotency key of the step directly before this call,
+        or else of the next one.
 
         Compensations execute as steps in reverse order, and then the run fails. A cancellation or
         missed deadline executes them only with `compensate_on_cancel`, the default of edition 2.

@@ -63,7 +63,11 @@ def follow(replay: Replay, effect: "Effect | None") -> None:
     left = [task for task, results in replay.shielded.items() if results is attempt.results]
     left += [*replay.host.calls_in(owns), *leftovers.threads_of(owns)]
     replay.journal.timeouts.add_cut_code(left)
-    if effect is not None and attempt.results is not None and (left or attempt.results):
+    if effect is None or (
+        replay.journal.timeouts.goes_on and not (effect.is_guessed or effect.rules.undo)
+    ):
+        return  # Nothing needs the result, and timed-out code has its marker.
+    if attempt.results is not None and (left or attempt.results):
         replay.running += 1
         work = _store_result(replay, effect, left, attempt.results)
         task = Context().run(asyncio.create_task, work, name="flo cut step")
