@@ -176,11 +176,9 @@ class Run:
     )
 
     def __init__(self, key: bytes, row: tuple[Any, ...] = _BLANK) -> None:
-        self.key = key
-        """In RUNS, and wherever the partition refers to it: its id, followed by its namespace if a
-        run of another namespace had the id first."""
-        self.stored = row
-        """The row as it was read."""
+        self.key, self.stored = key, row
+        """Its key in RUNS, and wherever the partition refers to it: its id, followed by its
+        namespace if a run of another namespace had the id first. And the row as it was read."""
         self.id = key if len(key) == ID_BYTES else key[:ID_BYTES]
         self.number: bytes = row[_NUMBER_AT]
         """Begins the keys of its other rows: an id may come back, a number never does."""
@@ -251,8 +249,7 @@ class Run:
         """The name of the queue of its lane in which it stands; see `lanes.py`."""
         self.actor: bytes = row[_ACTOR_AT] if len(row) > _OWES_AT else b""
         """The lane of the actor that it holds or waits for."""
-        last: tuple[int, bool, int, int] = row[_ROLLBACK_AT:] or (0, False, 0, 0)
-        self.rollback, self.restarts, self.stopped_task, self.stopped_until_ms = last
+        self.rollback, self.restarts, self.stopped_task, self.stopped_until_ms = _last_fields(row)
         """A run `restarts` when its rollback has finished. `stopped_code.py` has the last two."""
         self.is_unsettled = False
         """Whether `save` must settle its lane. It is not stored."""
@@ -336,6 +333,13 @@ class Run:
             return self.ended_ms if self.callers else self.due_ms
         at_ms = _earlier(self.due_ms, self.wake_ms)
         return at_ms if self.late else _earlier(at_ms, _earlier(self.task_end_ms, self.run_end_ms))
+
+
+def _last_fields(row: tuple[Any, ...]) -> tuple[int, bool, int, int]:
+    if len(row) <= _ROLLBACK_AT:
+        return 0, False, 0, 0
+    rollback, restarts, task, until_ms = row[_ROLLBACK_AT:]
+    return rollback, restarts, task, until_ms
 
 
 def _earlier(one_ms: int, other_ms: int) -> int:

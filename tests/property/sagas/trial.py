@@ -55,6 +55,8 @@ class Trial:
             if rng.random() < 0.4:
                 await self._cancel(run)
             status = await self._judge(run)
+            if bank.refuses_refunds:
+                await asyncio.sleep(30)  # The children of a stopped rollback go on, and fail too.
             bank.refuses_refunds = self.is_forced = False
             if status.rollback == "unfinished" and (not retries or rng.random() < 0.5):
                 await run.roll_back()
