@@ -55,7 +55,7 @@ def test_the_books_of_random_sagas_balance(first):
         assert not Trial(seed).breaches, f"python -m tests.property.sagas {seed}"
 
 
-@pytest.mark.parametrize("seed", [670, 675], ids=["unfinished child", "caught failure of a map"])
+@pytest.mark.parametrize("seed", [670, 675, 1328], ids=["child", "caught map", "forced cancel"])
 def test_they_balance_in_rare_cases(seed):
     assert not Trial(seed).breaches
 

@@ -130,10 +130,10 @@ class Rollback(Replay):
                 self._leave(step.id, step.name, text_of(step.output))
         if has_waited or not self.host.uses_markers:
             return 0
-        *earlier, began = self._by_id[ROLLBACK]
-        waited_ms = gateway.now_ms() - began.ended_ms
+        began_ms = self._by_id[ROLLBACK][-1].ended_ms
+        waited_ms = gateway.now_ms() - began_ms
         found: list[tuple[bytes, bytes, str]] = []
-        async with aclosing(self._obstacles(current, began.ended_ms if earlier else 0)) as each:
+        async with aclosing(self._obstacles(current, began_ms)) as each:
             async for step_id, name, obstacle in each:
                 if obstacle.is_awaited and waited_ms < WAIT_MS and step_id not in self._by_id:
                     return min(max(waited_ms // 4, 50), 5000)
@@ -143,10 +143,12 @@ class Rollback(Replay):
         return 0
 
     async def _obstacles(
-        self, current: list[Step], continued_ms: int
+        self, current: list[Step], began_ms: int
     ) -> AsyncGenerator[tuple[bytes, bytes, children.Obstacle], None]:
         journal, gateway, seen = self.journal, self.host.gateway, {self.task.run}
-        own = (await children.read(gateway, self.task.run)).summary
+        found = await children.read(gateway, self.task.run, whole=True)
+        is_continued = any((it.kind, it.at_ms) == (b"retried", began_ms) for it in found.notes)
+        own, continued_ms = found.summary, began_ms if is_continued else 0
         if journal.timeouts.code_left or (own and await children.has_code_left(gateway, own)):
             effects = [it for it in journal.effects.values() if it.work and not it.has_result]
             places = [it.place[:2] for it in effects if it.place.id not in journal.late_results]
