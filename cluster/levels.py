@@ -77,6 +77,7 @@ _CHANGES_OF_21 = [
     "an append can require the stream's last id",
     "a node can move any number of entries to the end of its log",
     "a lease that ends through a freeze or a first crash of the engine costs no attempt",
+    "a run learns whether its outbox writes were applied",
     "a commit can have conditions beside the versions of keys",
     "a commit can acknowledge messages and records",
 ]
@@ -350,6 +351,9 @@ COMMIT_CONDITIONS: Final = 21
 
 ROLLBACK_OUTCOMES: Final = 21
 """From this level on a rollback has an outcome, outlasts a second cancel, and can be continued."""
+
+WRITE_RECEIPTS: Final = 21
+"""From this level on the step of an outbox write can record its delivery or rejection."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

@@ -71,6 +71,8 @@ BLOCKED_MS_MAX: Final = 3_600_000
 
 BLOCKED: Final = b"blocked"
 """The outcome of a release that blocks its run, and the kind of the note with the reason."""
+UNDELIVERED: Final = b"undelivered"
+"""The detail of the step of an outbox write, until its receipt arrives."""
 POSTPONED: Final = b"postponed"
 """The kind of the note of a release whose code a node has refused. It has that error."""
 OF_BLOCKED: Final = 0

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from cluster.gate.refusals import malformed, out_of_range
 from cluster.levels import (
@@ -16,17 +16,18 @@ from cluster.levels import (
     ROLLBACK_OUTCOMES,
     RUNS,
     WITHDRAWN_CALLS,
+    WRITE_RECEIPTS,
 )
 from cluster.primitives.kv.operations import DELETE, INCR, INCR_TTL, PUT
 from cluster.primitives.queue.commands import enqueue_posted
 from cluster.primitives.queue.layouts import ENQUEUE
 from cluster.primitives.queue.operations import QUEUE_OPERATIONS
-from cluster.primitives.runs import layouts, messages, orders, refusals, starting, system
+from cluster.primitives.runs import layouts, messages, orders, receipts, refusals, starting, system
 from cluster.primitives.stream.layouts import STREAM_APPEND, STREAM_APPEND_KEYED
 from cluster.primitives.stream.operations import STREAM_OPERATIONS
 from cluster.state.checksum import seal, unseal
 from cluster.state.commands import ARGUMENTS_AT, CODE_AT, NESTED_ARGUMENTS_AT, NESTED_SHIFT
-from cluster.state.fields import CommandListField, Number
+from cluster.state.fields import FLAG, U64, CommandListField, Number
 from cluster.state.store import Table
 from flo.wire.messages.engine import FunctionDefineWithRules
 from flo.wire.messages.engine_terms import MARK
@@ -88,7 +89,9 @@ _OF_RUNS: Final[dict[object, Layout]] = {
     layouts.WITHDRAW: (*_TO, shapes.RUN, _STEP),
     layouts.ANSWER: (*_TO, _STEP, shapes.RUN, _ENDED, shapes.LARGE_DATA, shapes.ANY_NAME),
     layouts.FORGET: (_TO[0], shapes.ANY_NAME, shapes.RUN),
+    layouts.RECEIPT: (*_TO, _STEP, U64, shapes.ANY_NAME),
 }
+_OF_RUNS[layouts.TRACKED] = (*_TO, _STEP, U64, FLAG, CommandListField(_OF_CLIENTS | _OF_RUNS, 1))
 _STARTS: Final = (run_ops.START, layouts.START_CHILD)
 _DATA_AT: Final[dict[int, int]] = {
     **dict.fromkeys((*_STARTS, layouts.ORIGIN_START, layouts.ORIGIN_CHILD), layouts.START_INPUT_AT),
@@ -125,6 +128,7 @@ _HANDLERS: Final[dict[int, Callable[[Context, Any], object]]] = {
     layouts.LEAVE: messages.leave,
     layouts.WITHDRAW: messages.withdraw,
     layouts.ANSWER: messages.answer,
+    layouts.RECEIPT: receipts.receive,
 }
 
 
@@ -204,6 +208,8 @@ def level_of_posts(command: Fields) -> int:
     for post in command[layouts.LAST_POSTS_AT]:
         if post[CODE_AT] == INCR_TTL.code:
             level = max(level, INCR_TTL.level)
+        elif post[CODE_AT] in (layouts.TRACKED, layouts.RECEIPT):
+            level = max(level, WRITE_RECEIPTS)
         elif _is_large(post):
             level = max(level, LARGE_RUNS)
         elif post[CODE_AT] in (layouts.ORIGIN_START, layouts.ORIGIN_CHILD):
@@ -299,7 +305,16 @@ def carry_out(context: Context) -> None:
         if cancels and context.posts.room <= 0:
             context.posts.add(context, post, can_wait=True)
         else:
-            _HANDLERS[post[CODE_AT]](context, (post[CODE_AT], 0, 0, 0, *post[NESTED_ARGUMENTS_AT:]))
+            _apply(context, post)
+
+
+def _apply(context: Context, post: Fields) -> object:
+    command = (post[CODE_AT], 0, 0, 0, *post[NESTED_ARGUMENTS_AT:])
+    if post[CODE_AT] != layouts.TRACKED:
+        return _HANDLERS[post[CODE_AT]](context, command)
+    for inner in post[layouts.LAST_POSTS_AT]:
+        receipts.answer(context, command, cast("Result", _apply(context, inner) or (0,)))
+    return None
 
 
 def deliver(context: Context, command: Fields) -> Result:

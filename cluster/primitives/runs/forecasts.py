@@ -58,6 +58,8 @@ def _of_posts(posts: list[Fields] | tuple[Fields, ...]) -> Topics:
         code: int = post[CODE_AT]
         if code in (START, START_CHILD, ORIGIN_START, ORIGIN_CHILD):
             topics += _of_start(post, NESTED_SHIFT)
+        elif code == layouts.TRACKED:
+            topics += _of_posts(post[layouts.LAST_POSTS_AT])
         elif code == ANSWER:
             topics.append(ENGINE_TOPIC)
     return tuple(topics)

@@ -43,6 +43,11 @@ FILTERED_LIST: Final = 0x1F04A
 """A read: the fields of a listing, with the later ones."""
 WITHDRAW: Final = 0x1F04B
 """A post with the fields of LEAVE, which is always answered."""
+TRACKED: Final = 0x1F04C
+"""A post around another, whose target it has: namespace, the run that has made it, its step, its
+`created_ms`, whether a success is answered too, a list with that post."""
+RECEIPT: Final = 0x1F04D
+"""The answer: step, the run's `created_ms`, an error or nothing."""
 
 Fields: TypeAlias = tuple[Any, ...]
 """A command; or a post, which is a command without session, sequence number and floor."""
@@ -89,6 +94,7 @@ NEW_STEP_KIND_AT: Final = 2
 NEW_STEP_STATUS_AT: Final = 3
 NEW_STEP_OUTPUT_AT: Final = 4
 NEW_STEP_CHILD_AT: Final = 6
+NEW_STEP_POOLED_AT: Final = 7
 
 # In the arguments alone.
 ARG_RUN_AT: Final = 1

@@ -9,7 +9,7 @@ from collections import deque
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.primitives.runs.layouts import FORGET
+from cluster.primitives.runs.layouts import FORGET, LAST_POSTS_AT, TRACKED
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.stream.layouts import STREAM_APPEND, STREAM_APPEND_KEYED
 from cluster.state.checksum import seal, unseal
@@ -83,6 +83,8 @@ class PartitionOutbox:
 
     def target_of(self, post: Fields) -> int:
         code, namespace, name = post[CODE_AT], post[NESTED_NAMESPACE_AT], post[NESTED_NAME_AT]
+        if code == TRACKED:
+            return self.target_of(post[LAST_POSTS_AT][0])
         if code == RULE:
             return partition_of_slot(name, self.partition_count)
         if code >= START and code != FORGET:

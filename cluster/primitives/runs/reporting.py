@@ -13,6 +13,7 @@ from cluster.primitives.runs import (
     flow_control,
     layouts,
     overflow,
+    receipts,
     refusals,
     rows,
     steps,
@@ -183,7 +184,14 @@ def _keep(context: Context, run: Run, command: Fields) -> None:
             context.hints.add(run)
         if kind != BLOCKED or not _blocks(context, command):
             note(context, run, kind, detail)
-    for post in posts:
+    if posts or calls:
+        _post(context, run, command, calls)
+
+
+def _post(context: Context, run: Run, command: Fields, calls: dict[bytes, list[int]]) -> None:
+    """`calls` has the numbers of the new steps that wait for each child."""
+    tracked = receipts.wanted(context, run, command)
+    for at, post in enumerate(command[layouts.REPORT_POSTS_AT]):
         if post[CODE_AT] in (START, ORIGIN_START) and post[NESTED_NAMESPACE_AT] == run.namespace:
             waits = calls.get(post[NESTED_NAME_AT])
             code = START_CHILD if post[CODE_AT] == START else ORIGIN_CHILD
@@ -191,6 +199,8 @@ def _keep(context: Context, run: Run, command: Fields) -> None:
             end = layouts.START_END - NESTED_SHIFT
             start, origin = post[NESTED_ARGUMENTS_AT:end], post[end:]
             post = (code, *start, run.id, run.function, waiting, *origin)
+        if at in tracked:
+            post = receipts.track(context, run, tracked[at], post, command[layouts.REPORT_NEXT_AT])
         context.posts.add(context, post)
     for child, numbers in calls.items():
         for number in numbers:

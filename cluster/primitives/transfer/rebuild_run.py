@@ -29,6 +29,8 @@ from flo.wire.run_terms import (
     RUN_BYTES_MAX,
     STEPS_MAX,
     TIMELINE_MAX,
+    UNDELIVERED,
+    StepKind,
 )
 
 if TYPE_CHECKING:
@@ -137,6 +139,8 @@ def _write_steps(context: Context, run: Run, whole: AssembledExportedRun) -> Non
         else:
             run.order += 1
             step.order = run.order
+            if step.kind == StepKind.POST and step.detail == UNDELIVERED:
+                step.detail = b""  # An export has no receipts.
             step.write(context.txn, run)
             if run.size_class == LARGE:
                 steps.index_end(context.txn, run, number, step.kind, step.status)

@@ -211,7 +211,8 @@ class NewStep(NamedTuple):
     """The longest time of a wait, None for no limit; else how long the step took."""
     child: bytes = b""
     pooled: bool = False
-    """If this wait ends as `DONE`, it only counts towards `least`, and does not wake the run."""
+    """If this wait ends as `DONE`, it only counts towards `least`, and does not wake the run.
+    With this flag a `POST` asks for a receipt, and a worker stores a `VALUE` after the receipts."""
 
 
 class RunHistoryEntry(NamedTuple):
