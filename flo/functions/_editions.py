@@ -21,6 +21,8 @@ class WorkerPolicy(NamedTuple):
     """From its third failure on, a run waits for its backoff after a lost lease too."""
     waits_for_timed_out: bool = False
     """No attempt begins while timed-out code of its run or its concurrency key still runs."""
+    reads_own_writes: bool = False
+    """Steps, calls and checkpoints wait for the delivery of earlier outbox writes."""
 
     # Options of `App.function`:
     keep_failed_ms: int = 0
@@ -52,6 +54,7 @@ _EDITIONS = {
             is_strict=True,
             delays_after_crashes=True,
             waits_for_timed_out=True,
+            reads_own_writes=True,
         ),
         {
             # The backoffs add up to about an hour.

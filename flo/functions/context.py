@@ -98,6 +98,9 @@ class Context:
     def outbox(self) -> Outbox:
         """The `Outbox` for writes that execute exactly once, when the run next saves its
         progress.
+
+        In edition 2, later steps, calls and checkpoints wait for writes to keys, queues and
+        streams. A rejected write becomes a failed step, and the run continues.
         """
         return Outbox(self._replay.host.gateway, self._post, self._replay.task.headers)
 

@@ -63,6 +63,11 @@ class UnsentMessage(NamedTuple):
     inherits_priority: bool = False
     """It starts a run for which the program has given no priority."""
 
+    @property
+    def is_of_outbox(self) -> bool:
+        """Whether it is a write of `Outbox`, and not a message or an event."""
+        return self.name.startswith(("kv.", "queue.", "stream.")) or isinstance(self.post, RunStart)
+
     def of(self, *given: object) -> "UnsentMessage":
         return self._replace(given=given)
 

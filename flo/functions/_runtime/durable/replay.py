@@ -320,8 +320,8 @@ class Replay:
     def is_checkpoint_overdue(self) -> bool:
         """Whether ended steps are unstored while code blocks the event loop. The next step may
         block it too, so it must wait for the checkpoint, which also tells of a cancel. So must
-        one whose undo or beginning is not stored yet."""
-        if self.journal.must_store or self.journal.is_storing:
+        one whose undo or beginning is not stored yet, or that follows undelivered writes."""
+        if self.journal.must_store or self.journal.is_storing or self.journal.awaits_writes:
             return True
         return bool(self.unstored_s) and self.host.stalls.endangers(self.unstored_s)
 
@@ -721,6 +721,8 @@ class Replay:
                 self._heed_stop()
             self.journal.settle_reported()
             self._note_turns()
+        if self.journal.awaits_writes:
+            await self.journal.poll_writes()
         if not self.journal.has_news:
             self.unstored_s = 0.0
         if not self._waiting:

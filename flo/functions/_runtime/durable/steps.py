@@ -141,6 +141,7 @@ async def step(
                 await replay.begin(place.id)
             if pause is not None and replay.journal.throttles_retries:
                 await replay.pass_throttle(place.id, pause)
+            replay.journal.awaits_writes = replay.journal.has_writes
             is_first = (
                 effect is not None and effect.is_guessed and await _store_beginning(replay, place)
             )
@@ -535,7 +536,8 @@ async def first(replay: Replay, place: StepHeader, rivals: Sequence[Awaitable[_T
 
 async def checkpoint(replay: Replay, place: StepHeader) -> None:
     entry = replay.journal.stored.pop(place.id, None)
-    await replay.until((entry or replay.finish(NewStep(*place, _DONE), stored_first=True),))
+    new = NewStep(*place, _DONE, pooled=replay.journal.has_writes)
+    await replay.until((entry or replay.finish(new, stored_first=True),))
 
 
 def remember(

@@ -13,6 +13,7 @@ from flo.functions._editions import WorkerPolicy
 from flo.functions._history.conversions import TRACEBACK
 from flo.functions._runtime.determinism.progress import Progress
 from flo.functions._runtime.interruption.timed_out import TaskTimeouts
+from flo.functions._runtime.task import own_writes
 from flo.functions._runtime.task.begun_steps import BegunSteps
 from flo.functions._runtime.task.early_events import EarlyEvents
 from flo.functions._runtime.task.stored_defaults import StoredDefaults
@@ -51,6 +52,7 @@ from flo.wire.run_terms import (
     LARGE_STEPS_MAX,
     REASON_BYTES_MAX,
     STEPS_MAX,
+    UNDELIVERED,
     NextRunAction,
     RunState,
     StepKind,
@@ -152,11 +154,13 @@ class Journal:
         "_turn",
         "_unsent",
         "_unsettled",
+        "awaits_writes",
         "early_from",
         "effects",
         "expects_undo",
         "given_up",
         "has_advanced",
+        "has_writes",
         "is_guarded",
         "is_stopped",
         "is_storing",
@@ -181,6 +185,7 @@ class Journal:
         "throttles_retries",
         "timeouts",
         "traceback",
+        "undelivered",
         "undos",
     )
 
@@ -209,6 +214,10 @@ class Journal:
         """What earlier tasks have stored, and the code has not asked for yet."""
         self._emitted = b""
         """The output of the last emit, while its event may be on the way: id and position."""
+        self.undelivered: list[int] = []
+        """The numbers of the reported outbox writes that may not have arrived."""
+        self.has_writes = self.awaits_writes = False
+        """There may be such writes, or unreported ones; and a step waits for them."""
         self.has_advanced = False
         """This task has added an ended step, which resets the run's count of failures."""
         self.undos: dict[bytes, bytes] = {}
@@ -376,6 +385,9 @@ class Journal:
                 continue
             entry = self.stored[step.id] = JournalStepEntry(step)
             entry.number = number
+            if step.kind == _POST and step.detail == UNDELIVERED:
+                self.undelivered.append(number)
+                self.has_writes = True
             if _is_emit(step) and self._host.gateway.now_ms() - step.ended_ms < _ON_THE_WAY_MS:
                 self._emitted, self._host.gateway.events.has_emitted = step.output, True
             if 0 < step.order <= self._task.order:
@@ -435,6 +447,9 @@ class Journal:
                 self.give_turn(entry)
 
     def add(self, step: wire.NewStep, unsent: UnsentMessage | None = None) -> JournalStepEntry:
+        if unsent and step.kind == _POST and self._policy.reads_own_writes and unsent.is_of_outbox:
+            step = step._replace(pooled=True)
+            self.has_writes |= own_writes.is_write(step, unsent.post)
         entry = JournalStepEntry(step, unsent)
         self.has_advanced |= step.status != _OPEN
         self.nbytes += _STEP_BYTES + len(step.output)
@@ -557,16 +572,30 @@ class Journal:
         self.nbytes += len(heard)
         self._unsent.append((entry.step, entry))
 
+    async def poll_writes(self) -> None:
+        """Waits for the delivery of reported writes, for a bounded time."""
+        if self.undelivered:
+            await own_writes.poll(self)
+        unsent = (own_writes.is_write(new, it.unsent.post) for new, it in self._unsent if it.unsent)
+        if not self.undelivered and not any(unsent):
+            self.has_writes = self.awaits_writes = False
+
     async def _report(self, ending: TaskOutcome) -> None:
         gateway = self._host.gateway
-        while self.has_news:
+        is_forgetting = ending.next is NextRunAction.CONTINUE
+        while self.has_news or (is_forgetting and self.undelivered):
+            if self.undelivered and (
+                own_writes.follows_writes(self._unsent[0][0]) if self._unsent else is_forgetting
+            ):
+                await self.poll_writes()
+                continue
             emits = any(entry.unsent and entry.unsent.event for _, entry in self._unsent)
             triggers = await insist(gateway.events.triggers) if emits else None
             gateway.events.has_emitted |= emits
             abandoned, self._abandoned = self._abandoned[:ITEMS_MAX], self._abandoned[ITEMS_MAX:]
             steps, unsent_messages, room = self._next_batch(triggers)
             size = SUSPENSION_BYTES_MAX if ending.cache else len(ending.output)
-            is_last = not self.has_news and size <= room
+            is_last = not (self.has_news or (is_forgetting and self.undelivered)) and size <= room
             end = await self._place_among_events(steps, unsent_messages.values())
             posts: list[wire.Post] = []
             for at, unsent in unsent_messages.items():
@@ -697,6 +726,8 @@ class Journal:
         room -= self.marks.size_for(min(self._numbered, STEPS_MAX))
         while self._unsent and len(steps) < ITEMS_MAX and not self._abandoned:
             step, entry = self._unsent[0]
+            if self.undelivered and own_writes.follows_writes(step):
+                break
             size = _STEP_BYTES + len(step.id) + len(step.name) + len(step.output)
             unsent = entry.unsent
             if unsent is not None:
@@ -716,6 +747,8 @@ class Journal:
             steps.append(step)
             if unsent is not None:
                 unsent_messages[len(steps) - 1] = unsent
+                if self.has_writes and own_writes.is_write(step, unsent.post):
+                    self.undelivered.append(self._numbered)
             entry.number, entry.unsent = self._numbered, None
             self._numbered += 1
             if mark := self.new_marks.pop(step.id, PLAIN if step.kind in _WAITS else None):
