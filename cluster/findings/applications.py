@@ -13,6 +13,7 @@ from cluster.findings.rows import FindingDetails
 
 FAILING: Final = "function_failing"
 FAILED_UNDO: Final = "compensation_failed"
+UNFINISHED_ROLLBACK: Final = "rollback_unfinished"
 UNSERVED_RUNS: Final = "runs_unserved"
 DEAD_MESSAGES: Final = "queue_dead_letters"
 DEAD_RECORDS: Final = "group_dead_letters"
@@ -29,7 +30,10 @@ RETRY_RUNS: Final = (
     " cause, then retry them with `flo run retry --function FUNCTION -n NAMESPACE`, unless"
     " a compensation has failed"
 )
-UNDO_FIRST: Final = f"resolve {FAILED_UNDO} first: a retry repeats the steps that were not undone"
+UNDO_FIRST: Final = (
+    f"resolve {FAILED_UNDO} or {UNFINISHED_ROLLBACK} first: without compensate_on_cancel, or below"
+    " level 21, a retry repeats the steps that were not undone"
+)
 START_WORKER: Final = (
     "start a worker that has the function, with the version and labels that the runs need"
     " (labels choose the worker: to mark runs for search, use tags instead);"
@@ -60,7 +64,7 @@ _PLACEHOLDER: Final = re.compile(r"\b(NAMESPACE|FUNCTION|QUEUE|STREAM|GROUP|PROJ
 
 def failing(known: ClusterView) -> list[FindingDetails]:
     affected = [each for node in known.nodes for each in node.vitals.affected]
-    unsafe = [_names(each) for each in affected if each.code == FAILED_UNDO]
+    unsafe = [_names(each) for each in affected if each.code in (FAILED_UNDO, UNFINISHED_ROLLBACK)]
     found = named(known, FAILING, _failed, RETRY_RUNS, "more functions have failed runs")
     return [it._replace(advice=UNDO_FIRST) if dict(it.names) in unsafe else it for it in found]
 

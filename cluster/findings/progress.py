@@ -4,11 +4,13 @@ from functools import partial
 from typing import Final
 
 from cluster.findings.applications import FAILED_UNDO as FAILED_UNDO
+from cluster.findings.applications import UNFINISHED_ROLLBACK as UNFINISHED_ROLLBACK
 from cluster.findings.applications import counted, named
 from cluster.findings.cluster_view import ClusterView, FindingSubject
 from cluster.findings.rows import FindingDetails, FindingRule
 
 RETRYING: Final = "attempts_failing"
+BLOCKED_ROLLBACK: Final = "rollback_blocked"
 LIMITED: Final = "runs_behind_limit"
 SKIPPING: Final = "schedule_skipping"
 FULL_NAMESPACE: Final = "namespace_full"
@@ -23,6 +25,8 @@ LASTING_S: Final = {
     LIMITED: 30,
     SKIPPING: 30,
     FAILED_UNDO: 0,
+    UNFINISHED_ROLLBACK: 0,
+    BLOCKED_ROLLBACK: 0,
     STALLED_RUNS: STALLED_S,
 }
 """For how long a run must have the symptom."""
@@ -49,9 +53,23 @@ RULES: Final = (
         FAILED_UNDO,
         "a compensation has failed permanently",
         _FUNCTION + " has at least {count} with a failed compensation: in run {run}, {detail}",
-        "`flo run show RUN -n NAMESPACE` shows the steps; undo the effect yourself, then record"
-        " that with `flo run patch RUN STEP null -n NAMESPACE`. Do not retry the run before: a"
-        " retry repeats the step that was not undone",
+        "`flo run show RUN -n NAMESPACE` shows the steps; fix the cause, or undo the effect"
+        " yourself and record that with `flo run patch RUN STEP null -n NAMESPACE`; then continue"
+        " with `flo run rollback RUN -n NAMESPACE`",
+    ),
+    _rule(
+        UNFINISHED_ROLLBACK,
+        "a rollback was stopped, or was not continued after a patch",
+        _FUNCTION + " has at least {count} with an unfinished rollback, such as run {run}",
+        "`flo run show RUN -n NAMESPACE` shows what was not undone; continue with `flo run rollback"
+        " RUN -n NAMESPACE`",
+    ),
+    _rule(
+        BLOCKED_ROLLBACK,
+        "a saga is blocked after its deadline, a cancel or a failure, and so cannot end",
+        _FUNCTION + " has at least {count} with a blocked rollback: in run {run}, {detail}",
+        "`flo run show RUN -n NAMESPACE` shows the reason; deploy code that can replay the run, or"
+        " end it without its compensations with `flo run cancel RUN --force -n NAMESPACE`",
     ),
     _rule(
         RETRYING,

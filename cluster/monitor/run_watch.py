@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.findings import progress
 from cluster.monitor.labels import text_of
-from cluster.primitives.runs import lanes, rows
+from cluster.primitives.runs import lanes, rollbacks, rows
 from cluster.primitives.runs.failed_steps import failed_undo, retried_step
 from cluster.primitives.runs.hints import FAILURES_MIN, HINTS_MAX, attempt_of
 from cluster.primitives.runs.postponed import refusal_of
@@ -22,6 +22,7 @@ from cluster.state.store import Table
 from flo.functions._store.schedules import ScheduleState
 from flo.wire.limits import cut_text
 from flo.wire.messages.engine_terms import SCHEDULE
+from flo.wire.messages.run_sagas import RUNNING, UNFINISHED
 
 if TYPE_CHECKING:
     from cluster.primitives.runs.functions import Function
@@ -121,6 +122,10 @@ def _symptom(txn: "ReadTransaction", function: "Function", run: Run) -> Symptom 
     if (step := failed_undo(txn, run)) is not None:
         detail = f"{text_of(step.name)} with {_brief(step.output)}"
         return Symptom(progress.FAILED_UNDO, detail, step.number)
+    if run.rollback == UNFINISHED:
+        return Symptom(progress.UNFINISHED_ROLLBACK)
+    if run.blocked and rollbacks.outcome_of(txn, run) == RUNNING:
+        return Symptom(progress.BLOCKED_ROLLBACK, _brief(run.blocked))
     if run.has_ended or run.paused or run.blocked:
         return None
     if refusal := refusal_of(txn, run):

@@ -85,7 +85,7 @@ class RunStep:
     child: str | None
     """The id of the child run that a call waits for."""
     detail: str
-    """How the child run of a call ended."""
+    """How the child run of a call ended. Of an outbox write: "undelivered", or why it failed."""
     began_ms: int
     ended_ms: int | None
     """When the step ended or, while it is open, when it times out."""
@@ -157,6 +157,9 @@ class BulkResult:
     """The number of runs changed; 0 in a dry run."""
     skipped: int
     """The number of matching runs left unchanged, such as those whose state changed meanwhile."""
+    rolled_back: tuple[str, ...] = field(default=(), compare=False)
+    """The ids of the retried runs that had a rollback, and so repeat the steps that it undid. A dry
+    run has them too. Empty in a cluster below level 21."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,5 @@
 """Routes that list, retry, cancel and unblock the runs that match a filter."""
 
-from dataclasses import asdict
 from struct import Struct
 
 from flo._validation.names import encode_text
@@ -13,6 +12,7 @@ from flo.functions._search.bulk import (
     BulkCursor,
     BulkOperation,
     BulkRetry,
+    bulk_fields,
 )
 from flo.functions._search.filters import (
     FILTER_STATES,
@@ -29,7 +29,7 @@ from flo.web._route import CURSOR, PAGE, Request, Routes
 from flo.web._run_history import EDIT_REASON
 from flo.web._run_pages import page_of_runs
 from flo.web._runs import LISTED_RUN, REASON, TAGS, LabelsInput
-from flo.web._schemas import INTEGER, TEXT, nullable, page, record, told
+from flo.web._schemas import INTEGER, TEXT, array, nullable, page, record, told
 from flo.wire.run_terms import NAME_BYTES_MAX
 
 _CURSOR = Struct(">QHQ")
@@ -102,7 +102,10 @@ async def list_runs(request: Request) -> Document:
     "POST /v1/runs/retry",
     "Retries a page of the runs that match a filter; by default failed and timed-out ones.",
     query=_BULK,
-    answer=_DONE,
+    answer=record(
+        {"rolled_back": told(array(TEXT), "The rolled-back runs that start again, if any.")},
+        **_DONE["properties"],
+    ),
 )
 async def retry_runs(request: Request) -> Document:
     gateway, args = request.client.runs._gateway, request.args
@@ -146,7 +149,7 @@ async def _page(bulk: BulkOperation, began_ms: int, position: BulkCursor, limit:
     if (following := await bulk.page(position, limit)) is not None:
         function, partition = following.source
         cursor = _CURSOR.pack(began_ms, partition, following.cursor) + function
-    return {**asdict(bulk.result), "cursor": cursor_of(cursor)}
+    return {**bulk_fields(bulk.result), "cursor": cursor_of(cursor)}
 
 
 def _read_cursor(request: Request) -> tuple[int, BulkCursor]:

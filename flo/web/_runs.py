@@ -17,6 +17,7 @@ from flo.web import _json
 from flo.web._answers import JSON, Document, cursor_of, malformed, value_fields
 from flo.web._inputs import (
     REQUIRED,
+    BoolInput,
     DurationInput,
     Field,
     InputType,
@@ -106,6 +107,10 @@ LISTED_RUN = {
     "key": told(nullable(TEXT), "The idempotency key that the run was started with."),
     "error": told(nullable(TEXT), "The run's latest error. Long errors are truncated in listings."),
     "tags": array(TEXT),
+    "rollback": told(nullable(TEXT), "The run's rollback: running, finished or unfinished."),
+    "not_undone": told(
+        nullable(TEXT), "What an unfinished rollback has left; truncated in listings."
+    ),
 }
 _STEP = record(
     value("output"),
@@ -392,15 +397,21 @@ async def send_message(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/runs/{run}/cancel",
-    "Cancels a run.",
-    query=(REASON,),
+    "Cancels a run. A further cancel stops its rollback only if an undo has failed or hangs.",
+    query=(
+        REASON,
+        Field("force", BoolInput(), "Ends the run at once, with its rollback unfinished.", False),
+    ),
     answer=_CHANGED,
 )
 async def cancel_run(request: Request) -> Document:
-    return {
-        "id": request.names[0],
-        "changed": await handle_of(request).cancel(request.args["reason"]),
-    }
+    changed = await handle_of(request).cancel(request.args["reason"], force=request.args["force"])
+    return {"id": request.names[0], "changed": changed}
+
+
+@routes.add("POST /v1/runs/{run}/rollback", "Continues an unfinished rollback.", answer=_CHANGED)
+async def roll_back_run(request: Request) -> Document:
+    return {"id": request.names[0], "changed": await handle_of(request).roll_back()}
 
 
 @routes.add(

@@ -61,6 +61,8 @@ def _enter(context: Context, run: Run, reason: bytes) -> None:
     function = function_of(context, run)
     withdraw(context, function, run)
     run.blocked, run.position = reason, context.new_id()
+    if run.rollback:
+        context.hints.add(run)
     enlist(context, function, run)
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.levels import LARGE_RUNS, ROLLBACK_OUTCOMES
 from cluster.primitives.runs import rollbacks, rows, steps
 from cluster.primitives.runs.record import LARGE, Run
-from flo.wire.messages.run_sagas import CUT, ROLLBACK, ROLLED_BACK, UNDO
+from flo.wire.messages.run_sagas import CUT, REOPENED, ROLLBACK, ROLLED_BACK, UNDO
 from flo.wire.run_terms import RUN_BYTES_MAX, WAITS_MAX, StepStatus
 
 if TYPE_CHECKING:
@@ -19,7 +19,6 @@ _FAILED: Final = int(StepStatus.FAILED)
 _CUT: Final = int(StepStatus.CUT)
 _DROPPED: Final = int(StepStatus.DROPPED)
 _OF_ROLLBACKS: Final = (ROLLBACK, ROLLED_BACK, UNDO, CUT)
-_UNFINISHED: Final = b"@unfinished"
 _TAIL_STEPS: Final = 2 * WAITS_MAX
 """More than a map begins after one of its calls has failed."""
 
@@ -64,8 +63,8 @@ def drop_failed_undos(context: Context, run: Run) -> None:
     context.posts.room -= steps.STEP_COST * run.steps
     last = rollbacks.end_step(context.txn, run)
     if last is not None:
-        run.nbytes += len(_UNFINISHED) - len(last.id)
-        last.id = _UNFINISHED
+        run.nbytes += len(REOPENED) - len(last.id)
+        last.id = REOPENED
         _drop(context, run, last)
     for step in _candidates(context, run, run.steps):
         context.yield_points.step()

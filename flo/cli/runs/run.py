@@ -1,6 +1,7 @@
 """`flo run`: the runs of functions and actions."""
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 from typing import Unpack
 
@@ -44,6 +45,8 @@ from flo.cli.runs.run_reports import (
 from flo.client import FloClient
 from flo.functions.run import Run
 from flo.wire.run_terms import LARGE_STEPS_MAX
+
+_GOES_ON = "is being rolled back, and ends after that: --force skips the remaining compensations"
 
 
 @click.group("run", cls=CommandGroup)
@@ -114,7 +117,7 @@ def ls(settings: Settings, name: str | None, limit: int, **filters: Unpack[Filte
     \b
     JSON: {"runs": [{"id", "function", "state", "paused", "version", "priority", "attempt",
       "failures", "worker", "created_ms", "taken_ms", "ended_ms", "due_ms", "step_count", "waits",
-      "messages", "blocked", "key", "error", "tags"}], "more"}
+      "messages", "blocked", "key", "error", "tags", "rollback", "not_undone"}], "more"}
 
     \b
     Example: flo run ls checkout --state failed
@@ -319,6 +322,7 @@ def send(
 @run_group.command("cancel")
 @click.argument("run_id", metavar="[RUN]", required=False)
 @click.option("--reason", default="", help="Reason, stored as the run's error.")
+@click.option("--force", is_flag=True, help="End RUN at once, and leave its rollback unfinished.")
 @function_option()
 @filter_options
 @dry_run_option
@@ -329,14 +333,16 @@ def cancel(
     run_id: str | None,
     reason: str,
     *,
+    force: bool,
     dry_run: bool,
     **filters: Unpack[Filters],
 ) -> None:
     """Cancel RUN, or all unfinished runs that match a filter.
 
-    The exit code is 1 when RUN has already ended. Child runs that no other run waits for are
-    cancelled too. A run with compensate_on_cancel ends after its compensations; a second cancel of
-    RUN ends it at once. A filter skips such a run, so the command is safe to interrupt and repeat.
+    Child runs that no other run waits for are cancelled too. A run with compensate_on_cancel ends
+    after its rollback. A further cancel of RUN stops that only if an undo has failed, or has been
+    executing for over a minute. A filter skips such a run, so the command is safe to interrupt and
+    repeat. The exit code is 1 when RUN has already ended, or a further cancel changes nothing.
 
     \b
     JSON: {"id", "changed"}; with a filter {"matched", "changed", "skipped", "dry_run"}
@@ -345,6 +351,8 @@ def cancel(
     Example: flo run cancel r0a3g1k7c5m2e8d4q6b9f0h1j2s
     """
     check_selection(run_id, filters, dry_run=dry_run)
+    if run_id is None and force:
+        raise click.UsageError("--force applies to a single run: pass RUN instead of a filter")
     if run_id is None:
         change_all(
             settings,
@@ -355,7 +363,29 @@ def cancel(
             dry_run=dry_run,
         )
     else:
-        _order(settings, run_id, lambda run: run.cancel(reason), "cancelled", "has ended already")
+        give = partial(Run[object].cancel, reason=reason, force=force)
+        _order(settings, run_id, give, "cancelled", "has ended already", if_rolling_back=_GOES_ON)
+
+
+@run_group.command("rollback")
+@run_argument
+@global_options
+@pass_settings
+def rollback(settings: Settings, run_id: str) -> None:
+    """Continue the unfinished rollback of RUN; exit code 1 when it has none.
+
+    A worker executes the compensations that have not completed, also those of child runs. The run
+    then ends again in its former state; flo run show --follow waits for that. If you have undone an
+    effect yourself, first record that with flo run patch RUN STEP null.
+
+    \b
+    JSON: {"id", "changed"}
+
+    \b
+    Example: flo run rollback r0a3g1k7c5m2e8d4q6b9f0h1j2s
+    """
+    done, why_not = "the rollback continues", "has no unfinished rollback"
+    _order(settings, run_id, Run.roll_back, done, why_not, if_rolling_back="is being rolled back")
 
 
 @run_group.command("delete")
@@ -411,11 +441,16 @@ def retry(
     followed it; --from-step repeats it. A completed run needs --from-step. flo run show has the
     numbers of the steps.
 
+    A rolled-back run starts from its beginning, and a filter names each such run. With
+    compensate_on_cancel an unfinished rollback is continued first, and the run starts again only if
+    that finishes.
+
     A filter without --state selects failed and timed_out runs. Each is retried once, even if it
     fails again. The command is safe to interrupt and repeat.
 
     \b
-    JSON: {"id", "changed"}; with a filter {"matched", "changed", "skipped", "dry_run"}
+    JSON: {"id", "changed"}; with a filter {"matched", "changed", "skipped", "dry_run"},
+      and "rolled_back" if there are such runs
 
     \b
     Example: flo run retry --function checkout --since '2h ago' --dry-run
@@ -474,11 +509,15 @@ def _order(
     give: Callable[[Run[object]], Awaitable[bool]],
     done: str,
     why_not: str,
+    *,
+    if_rolling_back: str = "",
 ) -> None:
     async def work(client: FloClient) -> int:
-        changed = await give(await find_run(client, run_id))
+        changed = await give(run := await find_run(client, run_id))
         if changed or settings.output_format == "json":
             output.print_result({"id": run_id, "changed": changed}, done, settings.output_format)
+        elif if_rolling_back and (await run.status()).rollback == "running":
+            echo(f"flo: run {run_id} {if_rolling_back}", err=True)
         else:
             echo(f"flo: run {run_id} {why_not}", err=True)
         return EXIT_OK if changed else EXIT_NO

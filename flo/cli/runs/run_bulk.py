@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Awaitable, Callable
-from dataclasses import asdict
 from typing import TypeAlias
 
 import click
@@ -16,6 +15,7 @@ from flo.cli.common.settings import Settings
 from flo.cli.common.terminal import echo
 from flo.cli.runs.run_filters import Filters, is_set
 from flo.client import FloClient
+from flo.functions._search.bulk import bulk_fields
 from flo.functions.run_types import BulkResult
 
 PROGRESS_S = 1.0
@@ -61,6 +61,10 @@ def change_all(settings: Settings, verb: str, change: Change, *, dry_run: bool) 
 
     def on_progress(result: BulkResult) -> None:
         nonlocal latest, told_s
+        named = len(latest.rolled_back) if latest else 0
+        for run_id in result.rolled_back[named:] if is_text else ():
+            starts = "would start" if dry_run else "starts"
+            echo(f"flo: run {run_id} {starts} again after its rollback", err=True)
         is_first, latest = latest is None, result
         if is_text and not is_first and time.monotonic() - told_s >= PROGRESS_S:
             told_s = time.monotonic()
@@ -77,7 +81,7 @@ def change_all(settings: Settings, verb: str, change: Change, *, dry_run: bool) 
                     err=True,
                 )
             raise
-        document = {**asdict(result), "dry_run": dry_run}
+        document = {**bulk_fields(result), "dry_run": dry_run}
         output.print_result(document, sentence(result), settings.output_format)
         return EXIT_OK
 

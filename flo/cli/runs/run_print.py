@@ -14,7 +14,7 @@ from flo.functions.run_types import RunDetails, RunInfo, RunStep
 
 COLOURS = {
     **dict.fromkeys(("completed", "done"), "green"),
-    **dict.fromkeys(("failed", "timed_out"), "red"),
+    **dict.fromkeys(("failed", "timed_out", "unfinished", "not_undone"), "red"),
     **dict.fromkeys(("ready", "waiting", "delayed", "open"), "yellow"),
     "delayed,blocked": "red",
     "running": "cyan",
@@ -108,6 +108,11 @@ def _print_traceback(traceback: str | None) -> None:
 
 def _print_state(run: RunDetails, why: Sequence[str]) -> None:
     print_fact("state", state_of(run.status), COLOURS.get(run.status.state))
+    print_fact("rollback", run.status.rollback, COLOURS.get(run.status.rollback or ""))
+    for line in (run.status.not_undone or "").splitlines():
+        print_fact("left", line, "red")
+    if run.status.rollback == "unfinished":
+        print_fact("next", f"Fix the cause, then continue: flo run rollback {run.status.id}")
     for reason in why:
         print_fact("why", reason)
     if run.output is None:
@@ -135,7 +140,7 @@ def _step_row(run: RunInfo, step: RunStep) -> tuple[str, ...]:
     if step.kind == "try":
         took = "-" if step.ended_ms == step.began_ms else f"backoff {took}"
     began = f"+{span(step.began_ms - run.created_ms)}"
-    is_error = status == "failed"
+    is_error = status in ("failed", "not_undone")
     result = brief(step.output, _VALUE_CHARACTERS if is_error else _CELL_CHARACTERS)
     said = " ".join(filter(None, (step.child, step.detail, result)))
     return str(step.number), kind, name or "-", status, began, took, said

@@ -35,6 +35,7 @@ _HEADER = (
     "KEY",
     "ERROR",
     "TAGS",
+    "ROLLBACK",
 )
 _ALWAYS_SHOWN = _HEADER.index("BLOCKED")
 
@@ -73,7 +74,15 @@ def _row(run: RunInfo) -> tuple[object, ...]:
     always = run.id, run.function, run_print.state_of(run), relative(run.created_ms), took
     blocked = run.blocked and run_print.brief(run.blocked, _REASON_CHARACTERS)
     error = run.error and run_print.brief(run.error, _REASON_CHARACTERS)
-    return *always, run.step_count, blocked, run.key, error, ",".join(run.tags) or None
+    return (
+        *always,
+        run.step_count,
+        blocked,
+        run.key,
+        error,
+        ",".join(run.tags) or None,
+        run.rollback,
+    )
 
 
 async def find_run(client: FloClient, run_id: str) -> Run[object]:

@@ -31,12 +31,18 @@ def _unless_dropped(step: RunStep) -> StepLabel:
         return stored._replace(status="timed_out")
     if step_id.startswith(step_ids.COMPENSATE):
         return StepLabel("compensation", step.name.removeprefix("compensate "), "registered")
+    if step_id.startswith(step_ids.CUT):
+        return stored._replace(kind="step", status="done_late")
+    if step_id.startswith(step_ids.REPEAT):
+        return stored._replace(status="no_effect") if step.output == step_ids.NO_EFFECT else stored
+    if step_id.startswith((step_ids.RUNNING, step_ids.LEFT)) and step.status == "failed":
+        return stored._replace(status="not_undone")
     if step_id.startswith(step_ids.UNDO):
         return stored._replace(kind="compensation")
     if step_id == step_ids.ROLLBACK:
         return stored._replace(status="began")
-    if step_id == step_ids.ROLLED_BACK:
-        return stored._replace(name="rollback", status="ended")
+    if step_id in (step_ids.ROLLED_BACK, step_ids.REOPENED):
+        return stored._replace(name="rollback", status="unfinished" if step.output else "ended")
     if step_id.startswith(step_ids.MISMATCH):
         status = "accepted" if step.output == step_ids.ACCEPTED else "found"
         return StepLabel("mismatch", step.name.removeprefix("accept "), status)

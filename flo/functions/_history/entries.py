@@ -70,6 +70,7 @@ _VERBS = {
 _ROLLBACK_TYPES = {
     step_ids.ROLLBACK: "saga.rollback.started",
     step_ids.ROLLED_BACK: "saga.rollback.ended",
+    step_ids.REOPENED: "saga.rollback.ended",
 }
 _REGISTERED = "saga.compensation.registered"
 _ROUTINE = ("step.started", "step.completed", "step.cancelled", _REGISTERED, "note")
@@ -141,7 +142,8 @@ def _step_marks(history: History, started_ms: int) -> Iterator[EntryPosition]:
 
 
 def _is_undo(step: Step) -> bool:
-    return step.id.startswith(step_ids.UNDO) or step.name.startswith(COMPENSATE)
+    is_inside = step.id.startswith(step_ids.UNDO) and not step.id.startswith(step_ids.REPEAT)
+    return is_inside or step.name.startswith(COMPENSATE)
 
 
 def _note_marks(history: History) -> Iterator[EntryPosition]:
@@ -191,12 +193,14 @@ def entry_of(history: History, mark: EntryPosition) -> RunEntry:
 
 def _step_entry(step: Step, mark: EntryPosition) -> RunEntry:
     if step.id in _ROLLBACK_TYPES:
-        said = _with(_SENTENCES[mark.type], step.output)
+        is_unfinished = bool(step.output) and step.id != step_ids.ROLLBACK
+        said = _with(_SENTENCES[mark.type] + " unfinished" * is_unfinished, step.output)
         return RunEntry(mark.at_ms, mark.type, said, True, mark.source, output=step.output or None)
     verb = mark.type.rpartition(".")[2]
     said, output = f"{_subject(step)} {_VERBS.get(verb, verb)}", None
     if verb == "failed":
-        said, output = _with(said, step.output), step.output
+        output = step.detail if step.kind == StepKind.POST else step.output
+        said = _with(said, output)
     elif verb == "completed":
         said += f" after {span(step.ended_ms - step.began_ms)}" if step.kind in _SUBJECTS else ""
         output = None if step.kind == StepKind.SLEEP else step.output
@@ -242,6 +246,10 @@ def _subject(step: Step) -> str:
     )
     if step.id.startswith(step_ids.COMPENSATE):
         name, subject = name.removeprefix("compensate "), "The compensation"
+    elif step.id.startswith(step_ids.CUT):
+        subject = "The interrupted step"
+    elif step.id.startswith((step_ids.RUNNING, step_ids.LEFT)):
+        subject = "The compensation of"
     elif _is_undo(step):
         subject = "An attempt of the compensation" if step.kind == _TRY else "The compensation"
     is_unnamed = not name or (step.kind == StepKind.SLEEP and name == "sleep")

@@ -10,7 +10,7 @@ from flo.exceptions import FloError
 from flo.functions._store.workers import LABELS_ROUTE
 from flo.functions.run_types import RunDetails, RunInfo, RunStep
 from flo.wire.messages.labels import offered_labels
-from flo.wire.run_terms import STEPS_MAX
+from flo.wire.run_terms import STEPS_MAX, UNDELIVERED
 from flo.wire.runs.action_runs import is_of_engine
 
 if TYPE_CHECKING:
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 _WORKERS_MAX = 10_000
 _WAITS_SHOWN = 5
+_LATE = UNDELIVERED.decode()
 _NEEDS_NEW_WORKER = "The run is so large that it needs a Python worker of Flo 0.18.0 or newer."
 _GONE = (WorkerStatus.DRAINING, WorkerStatus.UNHEALTHY)
 _SILENT_MS = 10_000
@@ -72,6 +73,8 @@ def reasons(run: RunDetails) -> list[str]:
             found.append(
                 "The run uses up no attempts, and resumes when a worker has code that can replay "
                 f"it. To cancel it: flo run cancel {status.id}"
+                + " --force"
+                * (status.rollback == "running")
             )
     elif status.state == "delayed" and status.due_ms:
         what = "An attempt has failed; the next" if status.failures else "The run is delayed, and"
@@ -81,6 +84,8 @@ def reasons(run: RunDetails) -> list[str]:
             "The run waits for its function's throttle or concurrency limit, which flo function ls "
             "shows."
         )
+    if late := next((it for it in run.steps if it.kind == "post" and it.detail == _LATE), None):
+        found.append(f"The outbox write {late.name!r} has not reached its partition yet.")
     waits = [step for step in run.steps if step.status == "open"]
     found += [_wait(status, step) for step in waits[:_WAITS_SHOWN]]
     if len(waits) > _WAITS_SHOWN:

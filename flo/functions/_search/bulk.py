@@ -7,6 +7,7 @@ place whatever its state, so a pass meets it once and remembers only its own pos
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import asdict
 from functools import partial
 from time import monotonic
 from typing import ClassVar, NamedTuple, TypeVar
@@ -19,7 +20,7 @@ from flo.functions._store.gateway import Gateway
 from flo.functions.run_types import BulkResult
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import DEPLOY, SCHEDULE
-from flo.wire.messages.run_ids import slot_of_id, time_of_id
+from flo.wire.messages.run_ids import format_id, slot_of_id, time_of_id
 from flo.wire.messages.run_memos import split_memo
 from flo.wire.messages.run_sagas import COMPENSATES, decode_stop
 from flo.wire.run_terms import RunControlAction, RunState, StepKind
@@ -73,10 +74,11 @@ class BulkOperation(ABC):
         self._dry_run = dry_run
         self._outage_s = outage_s
         self._matched = self._changed = self._skipped = 0
+        self._rolled_back: list[str] = []
 
     @property
     def result(self) -> BulkResult:
-        return BulkResult(self._matched, self._changed, self._skipped)
+        return BulkResult(self._matched, self._changed, self._skipped, tuple(self._rolled_back))
 
     async def run(self, on_progress: Callable[[BulkResult], object] | None) -> BulkResult:
         if on_progress is not None and not callable(on_progress):
@@ -162,6 +164,9 @@ class BulkOperation(ABC):
             self._changed += 1
         else:
             self._skip()
+            return
+        if run.rollback and order is RunControlAction.RETRY:
+            self._rolled_back.append(format_id(run.run))
 
     async def _details(self, run: bytes, first_step: int | None = None) -> wire.RunDetails | None:
         """The whole run, or a page of its steps. None if it is no longer kept."""
@@ -236,7 +241,7 @@ class BulkCancel(BulkOperation):
     reason = b""
 
     async def _handle_all(self, runs: Sequence[wire.RunSummary]) -> None:
-        """A second cancel would cut a rollback short, and a parent's cancel may be the first."""
+        """A second cancel may cut a rollback short, and a parent's cancel may be the first."""
         guarded_children: set[bytes] = set()
 
         async def cancel(run: wire.RunSummary) -> None:
@@ -296,6 +301,11 @@ class BulkAcceptArguments(BulkOperation):
                 self._matched += 1
             elif run.blocked:
                 self._skip()
+
+
+def bulk_fields(result: BulkResult) -> dict[str, object]:
+    """The JSON form, which has `rolled_back` only if there are such runs."""
+    return {name: value for name, value in asdict(result).items() if value != ()}
 
 
 def _memo(run: wire.RunDetails) -> bytes:

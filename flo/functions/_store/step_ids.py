@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from hashlib import blake2b
 
 from flo.wire.messages.run_sagas import CUT as CUT
+from flo.wire.messages.run_sagas import REOPENED as REOPENED
 from flo.wire.messages.run_sagas import REPEAT as REPEAT
 from flo.wire.messages.run_sagas import ROLLBACK as ROLLBACK
 from flo.wire.messages.run_sagas import ROLLED_BACK as ROLLED_BACK

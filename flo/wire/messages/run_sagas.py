@@ -11,6 +11,8 @@ ROLLBACK: Final = b"@rollback"
 ROLLED_BACK: Final = b"@rolled-back"
 """The ids of the first and last step of a rollback. The first has the error as its output, and the
 last what was not undone, a line for each."""
+REOPENED: Final = b"@unfinished"
+"""It replaces the id `ROLLED_BACK` when an unfinished rollback is continued."""
 UNDO: Final = b"@undo/"
 """It begins the ids of the steps between them."""
 REPEAT: Final = UNDO + b"@repeat/"

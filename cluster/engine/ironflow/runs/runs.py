@@ -227,7 +227,7 @@ async def resume(call: Call, request: Message) -> Message:
                 "a paused child run cannot restart from an earlier step: resume it without "
                 "from_step"
             )
-        if split_memo(details.memo)[1] == COMPENSATES:
+        if run.rollback or split_memo(details.memo)[1] == COMPENSATES:
             raise not_now(
                 "restarting from a step cancels the run first, so its steps would be rolled "
                 "back: resume it without from_step"

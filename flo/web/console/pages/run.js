@@ -36,6 +36,7 @@ export const STATES = {
   timed_out: "critical",
 };
 export const FAILED = ["failed", "timed_out"];
+const ROLLBACKS = { running: "busy", finished: "", unfinished: "critical" };
 const EDITABLE = ["step", "call", "receive", "event"];
 
 export const isRunId = (text) => /^r[0-7][0-9a-v]{25}$/.test(text);
@@ -44,23 +45,28 @@ export const isRunId = (text) => /^r[0-7][0-9a-v]{25}$/.test(text);
 export const Tags = ({ of: { tags } }) =>
   tags.map((tag, at) => html`${at > 0 && ", "}<a href=${href(["runs"], { tag })}>${shown(tag)}</a>`);
 
-export const State = ({ run: { state, paused, blocked } }) =>
+export const State = ({ run: { state, paused, blocked, rollback } }) =>
   html`<span class="badges">
     <${Badge} tone=${STATES[state]}>${state.replace("_", " ")}<//>
     ${blocked && html`<span title=${blocked}><${Badge} tone="critical">blocked<//></span>`}
     ${paused && html`<${Badge} tone="warning">paused<//>`}
+    ${rollback && html`<${Badge} tone=${ROLLBACKS[rollback]}>rollback ${rollback}<//>`}
   </span>`;
 
 async function order(run, verb, query, done) {
   const { changed } = await write("POST", path`runs/${run.id}/${verb}`, { query });
-  return changed ? done : "Nothing was changed: the run is now in a different state.";
+  if (changed) return done;
+  const why = verb === "cancel" ? "has ended, or ends after its rollback" : "is now in a different state";
+  return `Nothing was changed: the run ${why}.`;
 }
 
 function again(run, from) {
   const isComplete = run.state === "completed";
   ask({
     title: `Run ${shown(run.function)} again`,
-    text: "Successful steps keep their results. If you enter a step, it and all later steps run again.",
+    text: run.rollback
+      ? "The run starts from its beginning. With compensate_on_cancel, an unfinished rollback must finish first."
+      : "Successful steps keep their results. If you enter a step, it and all later steps run again.",
     fields: html`<${Field}
       label="From step"
       name="from"
@@ -84,6 +90,24 @@ const cancel = (run) =>
     verb: "Cancel the run",
     run: ({ reason }) => order(run, "cancel", { reason }, "Cancelled the run."),
   });
+
+const stopRollback = (run) =>
+  ask({
+    title: `Stop the rollback of ${shown(run.function)}`,
+    text: "The run ends at once, without its remaining compensations. You can continue the rollback later.",
+    destroys: run.function,
+    verb: "Stop the rollback",
+    run: () => order(run, "cancel", { force: "true" }, "Stopped the rollback."),
+  });
+
+const Unfinished = ({ run }) =>
+  html`<${Alert} tone="critical">
+    <strong>The rollback is unfinished</strong>
+    <pre>${run.not_undone}</pre>
+    <${Action} run=${() => order(run, "rollback", {}, "Continuing the rollback.")}>
+      Continue the rollback
+    <//>
+  <//>`;
 
 const isListening = ({ kind, status }) => kind === "receive" && status === "open";
 
@@ -155,7 +179,11 @@ function AcceptArguments({ run }) {
 const Actions = ({ run }) =>
   run.ended_ms
     ? html`<button class="solid" onClick=${() => again(run)}>Run again</button>`
-    : html`<button class="danger" onClick=${() => cancel(run)}>Cancel</button>
+    : html`${
+          run.rollback === "running"
+            ? html`<button class="danger" onClick=${() => stopRollback(run)}>Stop the rollback</button>`
+            : html`<button class="danger" onClick=${() => cancel(run)}>Cancel</button>`
+        }
         <${Action}
           run=${() =>
             run.paused
@@ -230,6 +258,7 @@ const Details = ({ route, run, history, at }) => html`
     }}
   />
   ${run.progress && html`<${RunProgress} key="progress" run=${run} />`}
+  ${run.rollback === "unfinished" && html`<${Unfinished} key="rollback" run=${run} />`}
   ${(run.error || run.traceback) && html`<${Failure} key="error" run=${run} />`}
   ${
     run.why.length > 0 &&

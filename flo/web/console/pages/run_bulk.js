@@ -83,6 +83,11 @@ const confirmation = (order, total, name) => ({
 const reasonField = (order) =>
   order === CANCEL && html`<${Field} label="Reason" name="reason" placeholder="none" />`;
 
+const restarted = (ids) =>
+  ids.length > 0 &&
+  html`<p>This starts ${plural(ids.length, "rolled-back run")} again from the beginning:</p>
+    <pre class="block" role="group" aria-label="Rolled-back runs" tabindex="0">${ids.join("\n")}</pre>`;
+
 const fitting = (order, runs) =>
   runs.filter((run) => order.possible.includes(run.state) && !isOfEngine(run.function));
 
@@ -90,11 +95,12 @@ function askForSelected(order, { route, selected, clear }) {
   const runs = fitting(order, selected);
   const others = selected.length - runs.length;
   const left = `This skips ${count(others)} of the ${count(selected.length)} selected runs.`;
+  const undone = runs.filter((run) => order === RETRY && run.rollback).map((run) => run.id);
   const names = new Set(runs.map((run) => run.function));
   ask({
     title: `${order.verb} the selected runs`,
     ...confirmation(order, runs.length, names.size === 1 ? runs[0].function : route.namespace),
-    fields: html`${others > 0 && html`<p>${left}</p>`}${reasonField(order)}`,
+    fields: html`${others > 0 && html`<p>${left}</p>`}${restarted(undone)}${reasonField(order)}`,
     run: async ({ reason }, task) => {
       const pages = eachOf(order, runs, inNamespace({ reason }));
       const told = await carryOut(order, pages, runs.length, task);
@@ -126,13 +132,15 @@ function Scope({ route: { namespace, query }, states }) {
 
 async function dryRun(order, query, { signal, report }) {
   let [total, skipped] = [0, 0];
+  const undone = [];
   for await (const page of pagesOf(order, { ...query, dry_run: "true" })) {
     total += page.matched - page.skipped;
     skipped += page.skipped;
+    undone.push(...(page.rolled_back ?? []));
     if (signal.aborted) break;
     report(html`<${Progress}>Counting: ${plural(total, "run")} so far.<//>`);
   }
-  return { total, skipped };
+  return { total, skipped, undone };
 }
 
 function askForMatching(order, route) {
@@ -144,13 +152,13 @@ function askForMatching(order, route) {
     const { runs } = await request("GET", "v1/runs", { query: { ...filter, limit: 1 } });
     // Runs that start after the count are not what the user has agreed to.
     const query = { ...filter, until: runs[0] && runs[0].created_ms + 1 };
-    const { total, skipped } = runs.length ? await dryRun(order, query, task) : {};
+    const { total, skipped, undone } = runs.length ? await dryRun(order, query, task) : {};
     const why = order === RETRY ? "child runs are restarted by their parents" : "they are already finishing";
     const left = skipped > 0 && html`<p>This skips ${plural(skipped, "matching run")}: ${why}.</p>`;
     if (!total) return { text: `There is no run to ${order.route}.`, fields: html`${scope}${left}` };
     return {
       ...confirmation(order, total, route.query.function || route.namespace),
-      fields: html`${scope}${left}${reasonField(order)}`,
+      fields: html`${scope}${left}${restarted(undone)}${reasonField(order)}`,
       run: ({ reason }, then) => carryOut(order, pagesOf(order, { ...query, reason }), total, then),
     };
   };

@@ -17,6 +17,8 @@ const TONES = {
   found: "warning",
   "timed out": "warning",
   failed: "critical",
+  unfinished: "critical",
+  "not undone": "critical",
 };
 const LIMITED_WAITS = ["receive", "event", "call"];
 const INSTANTS = ["value", "post"];
@@ -26,7 +28,7 @@ const INSTANTS = ["value", "post"];
  * records as steps that are done, and a failed attempt as the wait for the next one. The command
  * line's `step_labels.py` has the same rules.
  */
-function meaningOf({ id, kind, name, status, output }) {
+function meaningOf({ id, kind, name, status, output, detail }) {
   if (kind === "try") return { kind: "attempt", status: "failed" };
   if (LIMITED_WAITS.includes(kind) && status === "elapsed") return { status: "timed out" };
   if (id.startsWith("@compensate/")) {
@@ -34,9 +36,18 @@ function meaningOf({ id, kind, name, status, output }) {
     const undo = name.replace(/^compensate /, "");
     return { kind: "compensation", name: undo, status: "registered", about };
   }
+  if (id.startsWith("@cut/")) {
+    const about = "This step was interrupted, and its code has completed afterwards.";
+    return { kind: "step", status: "done late", about };
+  }
+  if (id.startsWith("@undo/@repeat/")) return output === "@failed" ? { status: "no effect" } : {};
+  if (/^@undo\/@(running|left)\//.test(id) && status === "failed") return { status: "not undone" };
   if (id.startsWith("@undo/")) return { kind: "compensation" };
   if (id === "@rollback") return { kind: "", status: "began" };
-  if (id === "@rolled-back") return { kind: "", name: "rollback", status: "ended" };
+  if (id === "@rolled-back" || id === "@unfinished") {
+    return { kind: "", name: "rollback", status: output ? "unfinished" : "ended" };
+  }
+  if (kind === "post" && detail) return { about: `This write is ${detail}.` };
   if (id.startsWith("@mismatch/")) {
     const about = "The code of a worker did not match this stored step.";
     const found = output === "true" ? "accepted" : "found";
