@@ -94,7 +94,7 @@ def runs(call):
     assert call("POST /v1/functions/{function}/accept-arguments")["matched"] == 0
     call("POST /v1/runs/{run}/retry")
     call("POST /v1/runs/{run}/messages/{message}", {})
-    for verb in ("pause", "resume", "cancel"):
+    for verb in ("pause", "resume", "cancel", "rollback"):
         call(f"POST /v1/runs/{{run}}/{verb}")
     for path in ("functions/{function}/runs", "actions/{action}/invoke", "events/{event}"):
         call(f"POST /v1/{path}", {})

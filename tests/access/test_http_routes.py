@@ -40,7 +40,7 @@ DECIDED = {
         /v1/queues/{{queue}}/touch /v1/queues/{{queue}}/requeue /v1/streams/{{stream}}/records
         /v1/streams/{{stream}}/trim {GROUP}/read {GROUP}/ack {GROUP}/nack {GROUP}/touch
         {GROUP}/claim {GROUP}/requeue /v1/functions/{{function}}/runs
-        /v1/runs/retry /v1/runs/cancel /v1/runs/{{run}}/accept-arguments
+        /v1/runs/retry /v1/runs/cancel /v1/runs/{{run}}/accept-arguments /v1/runs/{{run}}/rollback
         /v1/functions/{{function}}/accept-arguments
         /v1/runs/{{run}}/messages/{{message}} /v1/runs/{{run}}/cancel /v1/runs/{{run}}/retry
         /v1/runs/{{run}}/steps/{{step}}/patch /v1/runs/{{run}}/steps/{{step}}/accept

@@ -79,6 +79,33 @@ def test_a_failed_run_is_run_again(api):
     assert ok(api.get(f"/v1/runs/{run}/result?wait=50s"))["output"] == "2"
 
 
+def test_a_rollback_is_stopped_and_continued(api, sdk):
+    app = App(edition=2)
+
+    @app.function(name="pay")
+    async def pay(ctx: Context) -> None:
+        ctx.compensate(print, "refund")
+        await ctx.receive("never")
+
+    worker = sdk.new_worker(app)
+    run = sdk.start(pay).id
+    with ThreadPoolExecutor() as threads:
+        threads.submit(worker.start)
+        try:
+            assert shown(api, run, "waiting")["rollback"] is None
+        finally:
+            worker.stop()
+    orders = ("rollback", "cancel", "cancel", "cancel?force=true")
+    changed = [ok(api.post(f"/v1/runs/{run}/{each}"))["changed"] for each in orders]
+    assert changed == [False, True, False, True]
+    (listed,) = ok(api.get("/v1/runs"))["runs"]
+    assert listed["rollback"] == "unfinished"
+    assert "was stopped" in listed["not_undone"]
+    assert ok(api.post("/v1/runs/retry?states=cancelled&dry_run=true"))["rolled_back"] == [run]
+    assert ok(api.post(f"/v1/runs/{run}/rollback"))["changed"]
+    assert shown(api, run, "ready")["rollback"] == "running"
+
+
 def test_an_action_is_invoked_paused_and_cancelled(api, sdk):
     refused(api.post("/v1/actions/resize/invoke"), 404)
     sdk.action.register("resize")

@@ -1,13 +1,14 @@
 """The findings about work without progress: each appears, its advice is followed, and it ends."""
 
 import asyncio
+import json
 from collections.abc import AsyncIterator
 
 import pytest
 
 from cluster.engine.host.inline import InProcessEngine
 from cluster.findings.progress import LASTING_S
-from flo import App, Context, FloClient, NackOptions
+from flo import App, Context, FloClient, NackOptions, Run, RunFailedError
 from flo.sync import FloClient as SyncClient
 from tests.integration.kit import eventually
 from tests.integration.monitor.watched import Watched, follow, serving
@@ -92,8 +93,74 @@ async def test_compensation_failed(one: Watched, client: FloClient) -> None:
             await eventually("the run has failed", lambda: one.findings("function_failing"))
             assert "flo run retry" not in str(await one.findings("function_failing"))
             await follow(one, found, "patch")
-        assert (await run.status()).state == "failed"
+        async with one.finding("rollback_unfinished", run.id):
+            await follow(one, found, "rollback")
+        assert await _end_of(run) == ("failed", "finished")
+        await eventually("the run has failed", lambda: one.findings("function_failing"))
         assert "flo run retry" in str(await one.findings("function_failing"))
+
+
+async def _end_of(run: Run) -> tuple[str, str | None]:
+    with pytest.raises(RunFailedError):
+        await run.result(timeout=20)
+    return (status := await run.status()).state, status.rollback
+
+
+async def _waiting_saga(client: FloClient, refunds: list[int]) -> tuple[App, Run]:
+    """Its worker has stopped."""
+    app = App("shop", edition=2)
+
+    @app.function(name="pay", deadline="1h")
+    async def pay(ctx: Context) -> None:
+        ctx.compensate(refunds.append, 1)
+        await ctx.receive("never", int)
+
+    async def is_waiting() -> bool:
+        return (await run.status()).state == "waiting"
+
+    async with serving(client, app):
+        run = await client.start(pay)
+        await eventually("the run waits", is_waiting)
+    return app, run
+
+
+async def test_rollback_unfinished(one: Watched, client: FloClient) -> None:
+    async def flo_run(*arguments: str, exit_code: int = 0) -> str:
+        ran = await one.flo("run", *arguments, "-n", "shop")
+        assert ran.exit_code == exit_code, ran.output
+        return ran.output
+
+    app, run = await _waiting_saga(client, refunds := [])
+    assert "has no unfinished rollback" in await flo_run("rollback", run.id, exit_code=1)
+    await flo_run("cancel", run.id)
+    assert "ends after that: --force" in await flo_run("cancel", run.id, exit_code=1)
+    assert "single run" in await flo_run("cancel", "--function", "pay", "--force", exit_code=2)
+    await flo_run("cancel", run.id, "--force")
+    assert "has ended already" in await flo_run("cancel", run.id, exit_code=1)
+    assert (await flo_run("ls")).split()[-1] == "unfinished"
+    async with serving(client, app):
+        async with one.finding("rollback_unfinished", run.id) as found:
+            shown = await follow(one, found, "show")
+            assert "rollback  unfinished\nleft      the rollback was stopped" in shown
+            await follow(one, found, "rollback")
+        assert (await _end_of(run), refunds) == (("cancelled", "finished"), [1])
+    retry = ("retry", "--state", "cancelled")
+    assert f"{run.id} would start again" in await flo_run(*retry, "--dry-run")
+    assert json.loads(await flo_run(*retry, "--format", "json"))["rolled_back"] == [run.id]
+
+
+async def test_rollback_blocked(one: Watched, client: FloClient) -> None:
+    _, run = await _waiting_saga(client, [])
+    changed = App("shop", edition=2)
+
+    @changed.function(name="pay")
+    async def pay(ctx: Context) -> None:
+        raise ValueError("a bad deploy")
+
+    one.clocks[1].wall_ahead_s += 3700
+    async with serving(client, changed), one.finding("rollback_blocked", run.id) as found:
+        await follow(one, found, "cancel")
+    assert (await _end_of(run))[1] == "unfinished"
 
 
 @pytest.mark.nightly

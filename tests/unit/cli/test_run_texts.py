@@ -115,6 +115,11 @@ def test_what_a_run_waits_for(kind: str, reason: str) -> None:
         (("@undo/v", "x", "step", "done", b""), "compensation x done +0ms 2s"),
         (("@rollback", "rollback", "value", "done", b"E"), "value rollback began +0ms - E"),
         (("@rolled-back", "rolled back", "value", "done", b""), "value rollback ended +0ms -"),
+        (("@rolled-back", "", "value", "done", b"x"), "value rollback unfinished +0ms - x"),
+        (("@unfinished", "", "value", "dropped", b"x"), "value rollback dropped +0ms - x"),
+        (("@cut/s", "pay", "value", "done", b"1"), "step pay done_late +0ms - 1"),
+        (("@undo/@repeat/s", "repeat x", "step", "done", b"1"), "step repeat x done +0ms 2s 1"),
+        (("@undo/@left/s", "pay", "step", "failed", b"E"), "step pay not_undone +0ms 2s E"),
         (
             ("@mismatch/differs/3", "accept step 3", "value", "done", b"false"),
             "mismatch step 3 found +0ms - false",

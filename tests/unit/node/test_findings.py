@@ -408,6 +408,16 @@ CASES = [
         "function a in namespace shop has at least 2 runs with a failed compensation",
     ),
     (
+        _affected([FindingSubject("rollback_unfinished", "shop", "a", "g", 2, "", run="r1")]),
+        "rollback_unfinished",
+        "function a in namespace shop has at least 2 runs with an unfinished rollback",
+    ),
+    (
+        _affected([FindingSubject("rollback_blocked", "shop", "a", "g", 2, "why", run="r1")]),
+        "rollback_blocked",
+        "function a in namespace shop has at least 2 runs with a blocked rollback: in run r1, why",
+    ),
+    (
         _affected([FindingSubject("attempts_failing", "shop", "a", "g", 2, "3 times", run="r1")]),
         "attempts_failing",
         "function a in namespace shop keeps retrying at least 2 runs: run r1 has failed 3 times",

@@ -9,7 +9,7 @@ from flo.wire.messages.kv import TxnBegin
 from flo.wire.messages.queue import QueueEnqueue, QueuePeek
 from flo.wire.messages.stream import StreamAppend, StreamItem, StreamRead
 from flo.wire.routing import partition_of
-from flo.wire.run_terms import NextRunAction, RunControlAction, RunState
+from flo.wire.run_terms import NextRunAction, RunControlAction, RunState, StepKind, StepStatus
 from flo.wire.status import Reason
 from tests.unit.node.run_kit import NS
 
@@ -54,6 +54,22 @@ def test_posts_wait_for_their_target_and_hold_back_only_new_work(runs, monkeypat
     runs.advance(1)
     assert count_of(runs, KEYS[0]) == 3
     runs.start()
+
+
+def test_receipts_reach_the_steps_that_ask_for_them(runs):
+    task, posted = runs.held(), wire.NewStep(b"p", b"", StepKind.POST.value, StepStatus.DONE.value)
+    asking, write = posted._replace(pooled=True), KvIncr(NS, KEYS[0])
+    sent = (write, write, runs.starting()._replace(function=b"missing"))
+    runs.partition(0).log_too_long = True
+    runs.report(task, NextRunAction.GO_ON, steps=(posted, asking, asking), posts=sent)
+    read = wire.RunGet(NS, task.run, 0)
+    assert [each.detail for each in runs.ask(read).steps[:2]] == [b"", b"undelivered"]
+    runs.partition(0).log_too_long = False
+    runs.advance(1)
+    _, written, started = runs.ask(read).steps
+    assert (written.status, written.detail, count_of(runs, KEYS[0])) == (StepStatus.DONE, b"", 2)
+    assert started.status == StepStatus.FAILED
+    assert b"missing" in started.detail
 
 
 def test_a_refused_post_stops_no_other(runs):

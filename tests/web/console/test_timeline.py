@@ -73,3 +73,33 @@ async def test_backoffs_and_compensations_are_shown_as_what_they_are(
     await console.open("runs", refused.id)
     told = [*first, "charge.*failed", "rollback.*began", "release compensation.*done", "ended"]
     await expect(steps).to_have_text(list(map(re.compile, told)))
+
+
+@pytest.mark.nightly
+async def test_a_rollback_is_stopped_and_continued(console: Console, client: FloClient) -> None:
+    app, fixed = App(edition=2), asyncio.Event()
+
+    async def refund() -> None:
+        if not fixed.is_set():
+            raise ConnectionError("the bank is down")
+
+    @app.function(name="pay", backoff=("1h", "1h"))
+    async def pay(ctx: Context) -> None:
+        ctx.compensate(refund)
+        raise NonRetryableError("sold out")
+
+    dialog = console.page.get_by_role("dialog")
+    async with serving(client, app):
+        run = await client.start(pay)
+        await console.open("runs", run.id)
+        await console.main.get_by_role("button", name="Stop the rollback").click()
+        await dialog.get_by_role("textbox").fill("pay")
+        await dialog.get_by_role("button", name="Stop the rollback").click()
+        await console.shows("The rollback is unfinished")
+        await looks_right(console, "rollback")
+        fixed.set()
+        await console.main.get_by_role("button", name="Continue the rollback").click()
+        await console.shows("rollback finished")
+    await console.open("runs", state="cancelled")
+    await console.main.get_by_role("button", name="Retry all matching").click()
+    await expect(dialog.get_by_role("group", name="Rolled-back runs")).to_have_text(run.id)
