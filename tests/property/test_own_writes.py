@@ -129,3 +129,21 @@ def test_nothing_else_waits_for_a_write(code, edition, level, reports):
     assert run.status.ended_ms - run.status.created_ms < 1000
     assert made == reports
     assert code is not _write_first or not any(each.detail for each in run.steps)
+
+
+def test_a_follower_sees_receipts():
+    app = App(edition=2)
+
+    @app.function
+    async def write(ctx: Context) -> None:
+        _write_badly(ctx)
+        await ctx.sleep("1h")
+
+    async def main():
+        run = await SlowWorld(rng, app, None).start(write)
+        async for seen in run.follow():
+            if sum(each.status == "failed" for each in seen.steps) == 2:
+                return seen.status.state
+        return None
+
+    assert simulate(main(), rng := Random(0)) == "waiting"

@@ -1,7 +1,8 @@
 """Reads what has changed in a run since an earlier read, at a cost that does not grow with the run.
 
-A stored step changes in three ways. An open one ends, and gets the run's next `order`. An edit or a
-retry leaves a note. And a received message is given back by the task that first sees it.
+A stored step changes in four ways. An open one ends, and gets the run's next `order`. An edit or a
+retry leaves a note. An outbox write gets its receipt. And a received message is given back by the
+task that first sees it.
 """
 
 from collections.abc import Sequence
@@ -13,7 +14,7 @@ from flo.wire.limits import U64_MAX
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_edits import EDITED
 from flo.wire.messages.run_ids import slot_of_id
-from flo.wire.run_terms import NOTES_MAX, RunState, StepKind, StepStatus
+from flo.wire.run_terms import NOTES_MAX, UNDELIVERED, RunState, StepKind, StepStatus
 
 _REWRITES = (EDITED, b"patched", b"retried")
 """The notes of what changes ended steps."""
@@ -148,6 +149,7 @@ def _position_of(run: wire.RunDetails, first: int, steps: Sequence[wire.Step]) -
             if is_message and step.ended_ms >= since_ms:
                 again = number
                 break
+    again = min([again, *(at for at, it in enumerate(steps, first) if it.detail == UNDELIVERED)])
     noted_ms = run.notes[-1].at_ms if run.notes else 0
     noted = sum(note.at_ms == noted_ms for note in run.notes)
     has_ended = int(summary.state >= RunState.COMPLETED)

@@ -92,6 +92,8 @@ def _functions(run):
     run("worker drain", "idle")
     run("run show", started)
     run("run history", started)
+    if run.has("run rollback"):
+        run("run rollback", started)
     run("run ls", "confirm")
     if run.has("run delete"):
         run("run delete", "--state", "completed", "--dry-run")
