@@ -8,6 +8,7 @@ from cluster import levels
 from cluster.primitives.table import REQUESTS, level_of
 from cluster.primitives.transfer import export_runs
 from flo.wire.messages import run as wire
+from flo.wire.messages.core import KvIncr
 from flo.wire.messages.run_sagas import (
     COMPENSATES,
     FINISHED,
@@ -16,7 +17,7 @@ from flo.wire.messages.run_sagas import (
     UNDO,
     UNFINISHED,
 )
-from flo.wire.run_terms import NextRunAction, RunControlAction, RunState, StepStatus
+from flo.wire.run_terms import NextRunAction, RunControlAction, RunState, StepKind, StepStatus
 from tests.support.builds import interpreted_only
 from tests.unit.node import small_cluster
 from tests.unit.node.export_kit import copy_of
@@ -323,3 +324,15 @@ def test_a_run_that_continues_moves_to_the_lane_of_its_new_input(runs):
     runs.report(task, NextRunAction.CONTINUE, output=b'{"k": 2}')
     assert (runs.state(first), runs.state(queued)) == (RunState.DELAYED, RunState.READY)
     runs.audit()
+
+
+@holds_posts
+async def test_an_imported_run_waits_for_no_receipt(runs, monkeypatch):
+    runs.define()
+    task, writes = runs.held(), tuple(KvIncr(NS, b"k%d" % at) for at in range(8))
+    asking = wire.NewStep(b"p", b"", StepKind.POST.value, StepStatus.DONE.value, pooled=True)
+    hold_posts(runs, monkeypatch)
+    runs.report(task, NextRunAction.RELEASE, steps=(asking,) * 8, posts=writes)
+    monkeypatch.setattr(export_runs, "read_targets", lambda _txn: [])
+    assert any(step.detail for step in runs.get(task.run).steps)
+    assert [step.detail for step in (await copy_of(runs)).get(task.run).steps] == [b""] * 8
