@@ -361,7 +361,25 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: a compensation has failed permanently"
-          description: "Run `flo doctor`. To do: `flo run show RUN -n NAMESPACE` shows the steps; undo the effect yourself, then record that with `flo run patch RUN STEP null -n NAMESPACE`. Do not retry the run before: a retry repeats the step that was not undone."
+          description: "Run `flo doctor`. To do: `flo run show RUN -n NAMESPACE` shows the steps; fix the cause, or undo the effect yourself and record that with `flo run patch RUN STEP null -n NAMESPACE`; then continue with `flo run rollback RUN -n NAMESPACE`."
+      - alert: FloRollbackUnfinished
+        expr: max by (job, code) (flo_findings{code="rollback_unfinished"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a rollback was stopped, or was not continued after a patch"
+          description: "Run `flo doctor`. To do: `flo run show RUN -n NAMESPACE` shows what was not undone; continue with `flo run rollback RUN -n NAMESPACE`."
+      - alert: FloRollbackBlocked
+        expr: max by (job, code) (flo_findings{code="rollback_blocked"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a saga is blocked after its deadline, a cancel or a failure, and so cannot end"
+          description: "Run `flo doctor`. To do: `flo run show RUN -n NAMESPACE` shows the reason; deploy code that can replay the run, or end it without its compensations with `flo run cancel RUN --force -n NAMESPACE`."
       - alert: FloAttemptsFailing
         expr: max by (job, code) (flo_findings{code="attempts_failing"}) > 0
         for: 5m

@@ -90,7 +90,8 @@ class RunOperations:
                 block.
 
         Returns:
-            The numbers of runs matched, retried and skipped.
+            The numbers of runs matched, retried and skipped, and the ids of the rolled-back runs
+            that start again.
 
         Raises:
             ValidationError: No filter is set.
