@@ -8,6 +8,7 @@ import pytest
 
 from cluster.levels import NEWEST
 from flo import App, Context, NonRetryableError, NotFoundError
+from flo.functions._history.changes import read_changes
 from flo.wire.messages.core import KvGet
 from flo.wire.routing import partition_of
 from tests.property.sagas.world import PARTITIONS, World, simulate
@@ -141,9 +142,12 @@ def test_a_follower_sees_receipts():
 
     async def main():
         run = await SlowWorld(rng, app, None).start(write)
-        async for seen in run.follow():
-            if sum(each.status == "failed" for each in seen.steps) == 2:
-                return seen.status.state
-        return None
+        await asyncio.sleep(1)
+        before = await read_changes(run._gateway, run._run, None)
+        late = [at for at, step in enumerate(before.steps) if step.detail == b"undelivered"]
+        await asyncio.sleep(10)
+        after = await read_changes(run._gateway, run._run, before.position)
+        changed = dict(enumerate(after.steps, after.first))
+        assert [changed[at].detail[:8] for at in late] == [b"", b"rejected"]
 
-    assert simulate(main(), rng := Random(0)) == "waiting"
+    simulate(main(), rng := Random(0))
