@@ -124,4 +124,5 @@ async def test_a_cancelled_run_that_a_worker_holds_ends_its_rollback(tmp_path, m
         async with moved(nodes, old, tmp_path) as client, working(client, shop(after)):
             run = client.runs.get(run.id)
             assert await error_of(run) == "no need"
-            assert ((await run.status()).state, after) == ("cancelled", ["-a"])
+            undone = ["b", "-b", "-a"] if hangs == "b" else ["-a"]
+            assert ((await run.status()).state, after) == ("cancelled", undone)
