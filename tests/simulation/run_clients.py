@@ -192,6 +192,7 @@ class RunWorker(Caller):
             if self.fence(task):
                 held.reports += 1
                 mark = wire.NewStep(token, b"", StepKind.POST.value, StepStatus.DONE.value)
+                mark = mark._replace(pooled=True)  # A report with one post gets a receipt.
                 body = body._replace(task=task.task, number=held.reports, steps=(mark,))
                 body = self.filled(body, task)
             held.unanswered = body

@@ -8,7 +8,14 @@ from typing import TYPE_CHECKING
 
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_ids import slot_of_id
-from flo.wire.run_terms import NextRunAction, RunControlAction, RunState, StepKind, StepStatus
+from flo.wire.run_terms import (
+    UNDELIVERED,
+    NextRunAction,
+    RunControlAction,
+    RunState,
+    StepKind,
+    StepStatus,
+)
 from tests.simulation.run_facts import Posted, judge_posts, require, stories_of
 from tests.simulation.run_leases import LogTimes, judge_leases
 from tests.simulation.run_ledger import BRIEF, FUNCTIONS, NEVER, UNDEFINED
@@ -79,6 +86,7 @@ class _RunJudge:
             if asked.status == StepStatus.OPEN and number not in self._patched:
                 self._check_wait(number)
         self._check_messages()
+        self._require(all(it.detail != UNDELIVERED for it in self._steps), "a receipt is lost")
         if self._summary.state == RunState.WAITING:
             self._check_sleep()
         if not self._retries:
@@ -138,6 +146,8 @@ class _RunJudge:
                     or number in self._patched
                     or (new.status == StepStatus.DROPPED and self._retries)
                 )
+                if old.detail == UNDELIVERED and new == old._replace(detail=b""):
+                    continue
                 self._require(old == new or may_change, "an ended step has changed", old, new)
         orders = [each.order for each in self._steps if each.order]
         self._require(len(orders) == len(set(orders)), "two steps have one place in the order")
