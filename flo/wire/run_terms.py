@@ -71,6 +71,8 @@ BLOCKED_MS_MAX: Final = 3_600_000
 
 BLOCKED: Final = b"blocked"
 """The outcome of a release that blocks its run, and the kind of the note with the reason."""
+REJECTED: Final = b"rejected"
+"""Begins the detail of an outbox write that its target has rejected. Also a kind of note."""
 UNDELIVERED: Final = b"undelivered"
 """The detail of the step of an outbox write, until its receipt arrives."""
 POSTPONED: Final = b"postponed"

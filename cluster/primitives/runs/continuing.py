@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.levels import FLOW_CONTROL
+from cluster.levels import FLOW_CONTROL, WRITE_RECEIPTS
 from cluster.primitives.runs import event_listeners, flow_control, lanes, refusals, rows, steps
 from cluster.primitives.runs.ending import finish
 from cluster.primitives.runs.moves import enlarge, function_of, move, note
+from cluster.primitives.runs.receipts import last_rejection
 from cluster.primitives.runs.record import FAILED, LARGE, PACED, PAID, RAISED, READY, Run
 from flo.wire.messages.run import bytes_of_origin
-from flo.wire.run_terms import DATA_BYTES_MAX
+from flo.wire.run_terms import DATA_BYTES_MAX, REJECTED
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -24,6 +25,7 @@ def continue_as_new(context: Context, run: Run, data: bytes) -> None:
         return
     while run.waits:
         steps.end_first_wait(context, run, steps.ABANDONED)
+    rejection = last_rejection(context, run) if context.level >= WRITE_RECEIPTS else b""
     _forget(context, run)
     birth = rows.need(txn, run, rows.BIRTH)
     rows.put_birth(txn, run, (data, *birth[rows.BIRTH_LABELS_AT :]))
@@ -37,6 +39,8 @@ def continue_as_new(context: Context, run: Run, data: bytes) -> None:
     run.attempt = run.failures = run.taken_ms = run.unseen = run.least = 0
     run.suspect = False
     note(context, run, b"continued")
+    if rejection:
+        note(context, run, REJECTED, rejection)
     if len(data) > DATA_BYTES_MAX:
         enlarge(context, run)
     if run.listens:

@@ -49,7 +49,14 @@ from flo.wire.messages.run_edits import (
 )
 from flo.wire.messages.run_sagas import COMPENSATES, RUNNING, UNFINISHED, SagaAbortState
 from flo.wire.phrases import STEP_PATCHED
-from flo.wire.run_terms import DATA_BYTES_MAX, NAME_BYTES_MAX, RunControlAction, StepStatus
+from flo.wire.run_terms import (
+    DATA_BYTES_MAX,
+    NAME_BYTES_MAX,
+    UNDELIVERED,
+    RunControlAction,
+    StepKind,
+    StepStatus,
+)
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -241,6 +248,8 @@ def _patch(
         steps.end_wait(context, run, step, steps.DONE)
     else:
         step.status = steps.DONE
+        if step.kind == StepKind.POST and step.detail == UNDELIVERED:
+            step.detail = b""
         step.write(context.txn, run)
     run.unseen += steps.URGENT
     steps.wake(context, run)

@@ -6,11 +6,18 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.levels import WRITE_RECEIPTS
 from cluster.primitives.runs import layouts, steps
-from cluster.primitives.runs.moves import save
+from cluster.primitives.runs.moves import note, save
 from cluster.primitives.runs.record import LARGE, Run, find_run
 from cluster.state.commands import ARGUMENTS_AT, CODE_AT, STATUS_AT
 from flo.wire.limits import cut_text
-from flo.wire.run_terms import NAME_BYTES_MAX, UNDELIVERED, NextRunAction, StepKind
+from flo.wire.run_terms import (
+    NAME_BYTES_MAX,
+    NOTES_MAX,
+    REJECTED,
+    UNDELIVERED,
+    NextRunAction,
+    StepKind,
+)
 from flo.wire.runs.run_ops import START
 from flo.wire.status import Reason
 
@@ -60,14 +67,27 @@ def answer(context: Context, command: Fields, result: Result) -> None:
     if status := result[STATUS_AT]:
         text = result[-1]
         error = text if isinstance(text, bytes) else _ERRORS.get(status, b"code %r" % status)
-        error = cut_text(b"rejected: " + error, NAME_BYTES_MAX)
+        error = cut_text(REJECTED + b": " + error, NAME_BYTES_MAX)
     if error or is_awaited:
         context.posts.add(context, (layouts.RECEIPT, namespace, run_id, number, created_ms, error))
+
+
+def last_rejection(context: Context, run: Run) -> bytes:
+    """The text of a note that outlasts the run's steps; or empty."""
+    for number in range(run.steps - 1, -1, -1):
+        context.yield_points.step()
+        step = steps.read_step(context.txn, run, number)
+        if step.kind == _POST and step.status == steps.FAILED:
+            return b"%b of the previous round was %b" % (step.name, step.detail)
+    return b""
 
 
 def receive(context: Context, command: Fields) -> None:
     namespace, run_id, number, created_ms, error = command[ARGUMENTS_AT:]
     run = find_run(context.txn, namespace, run_id)
+    if run is not None and run.created_ms > created_ms and error and run.notes < NOTES_MAX:
+        note(context, run, REJECTED, b"a write or start of an earlier round was " + error)
+        save(context, run)
     if run is None or run.created_ms != created_ms or number >= run.steps:
         return
     step = steps.read_step(context.txn, run, number)

@@ -140,7 +140,7 @@ def _write_steps(context: Context, run: Run, whole: AssembledExportedRun) -> Non
             run.order += 1
             step.order = run.order
             if step.kind == StepKind.POST and step.detail == UNDELIVERED:
-                step.detail = b""  # An export has no receipts.
+                step.detail = b"unconfirmed: the run was exported before the receipt came"
             step.write(context.txn, run)
             if run.size_class == LARGE:
                 steps.index_end(context.txn, run, number, step.kind, step.status)

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from flo.functions._history.edits import StepEditRecord, edit_in
 from flo.wire.messages import run as wire
-from flo.wire.run_terms import HISTORY_BYTES_MAX, RunState, StepKind, StepStatus
+from flo.wire.run_terms import HISTORY_BYTES_MAX, REJECTED, RunState, StepKind, StepStatus
 
 _CAUSES = {
     b"cancelled": RunState.CANCELLED,
@@ -102,6 +102,8 @@ class History:
         if step.kind == StepKind.CALL and (step.detail or step.output):
             has_failed = not step.detail or step.detail in _CALL_FAILURES
             return StepStatus.FAILED if has_failed else StepStatus.DONE
+        if step.kind == StepKind.POST and step.detail.startswith(REJECTED):
+            return StepStatus.FAILED
         is_answered = step.output and step.kind in (StepKind.RECEIVE, StepKind.EVENT)
         if is_answered or step.kind not in _WAITS:
             return StepStatus.DONE

@@ -84,8 +84,12 @@ def reasons(run: RunDetails) -> list[str]:
             "The run waits for its function's throttle or concurrency limit, which flo function ls "
             "shows."
         )
-    if late := next((it for it in run.steps if it.kind == "post" and it.detail == _LATE), None):
-        found.append(f"The outbox write {late.name!r} has not reached its partition yet.")
+    posts = (it for it in run.steps if (it.kind, it.status, it.detail) == ("post", "done", _LATE))
+    if late := next(posts, None):
+        found.append(
+            f"The outbox write {late.name!r} has not reached its partition yet. If a restore has"
+            f" lost it, continue without it: flo run patch {status.id} {late.number} null"
+        )
     waits = [step for step in run.steps if step.status == "open"]
     found += [_wait(status, step) for step in waits[:_WAITS_SHOWN]]
     if len(waits) > _WAITS_SHOWN:

@@ -136,10 +136,16 @@ class _Gateway(Gateway):
     def now_ms(self):
         return START_MS + round(self.world.loop.time() * 1000)
 
-    async def ask(self, body, slot, _wait_ms=0):
+    async def ask(self, body, slot, wait_ms=0):
         partition, operation, args = await self._send(body, slot)
+        is_limited = wait_ms and isinstance(body, wire.RunGet)
+        until_s = self.world.loop.time() + wait_ms / 1000 if is_limited else None
         while (result := partition._query(operation.run, args))[0] == EMPTY:
-            await self.world.news.wait()
+            try:
+                async with asyncio.timeout_at(until_s):
+                    await self.world.news.wait()
+            except TimeoutError:
+                return await self.ask(wire.RunGet(*body[:4]), slot)
         return self._answer(partition, operation, result)
 
     async def write(self, body, slot):

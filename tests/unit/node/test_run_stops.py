@@ -334,5 +334,6 @@ async def test_an_imported_run_waits_for_no_receipt(runs, monkeypatch):
     hold_posts(runs, monkeypatch)
     runs.report(task, NextRunAction.RELEASE, steps=(asking,) * 8, posts=writes)
     monkeypatch.setattr(export_runs, "read_targets", lambda _txn: [])
-    assert any(step.detail for step in runs.get(task.run).steps)
-    assert [step.detail for step in (await copy_of(runs)).get(task.run).steps] == [b""] * 8
+    expected = [step.detail and b"unconfirmed" for step in runs.get(task.run).steps]
+    assert any(expected)
+    assert [step.detail[:11] for step in (await copy_of(runs)).get(task.run).steps] == expected

@@ -117,6 +117,7 @@ class Replay:
         "_must_sync",
         "_needs_next_task",
         "_news",
+        "_readers",
         "_ready",
         "_resting",
         "_slot",
@@ -212,6 +213,8 @@ class Replay:
         self._ready: list[tuple[int, int, _ParkedBranch]] = []
         self._beginning: list[_ParkedBranch] = []
         """They want to do something new."""
+        self._readers: list[_ParkedBranch] = []
+        """They wait for the delivery of outbox writes."""
         self._timer: asyncio.TimerHandle | None = None
         self._watch: asyncio.Task[RunDetails] | None = None
         self._alarm: asyncio.TimerHandle | None = None
@@ -320,8 +323,8 @@ class Replay:
     def is_checkpoint_overdue(self) -> bool:
         """Whether ended steps are unstored while code blocks the event loop. The next step may
         block it too, so it must wait for the checkpoint, which also tells of a cancel. So must
-        one whose undo or beginning is not stored yet, or that follows undelivered writes."""
-        if self.journal.must_store or self.journal.is_storing or self.journal.awaits_writes:
+        one whose undo or beginning is not stored yet."""
+        if self.journal.must_store or self.journal.is_storing:
             return True
         return bool(self.unstored_s) and self.host.stalls.endangers(self.unstored_s)
 
@@ -346,6 +349,17 @@ class Replay:
         await self._park(parked)
         if self._doubts and (reason := self.doubted()):
             self.block(reason)
+
+    async def after_writes(self, new_id: bytes) -> None:
+        """Returns when the outbox writes have arrived. The task ends if they are late."""
+        if self.journal.has_writes and not (self.is_sealed or self.tree.is_closed):
+            parked = _ParkedBranch(self.branch())
+            parked.new_id = new_id
+            self._readers.append(parked)
+            try:
+                await self._park(parked)
+            finally:
+                self._readers.remove(parked)
 
     async def pass_throttle(self, new_id: bytes, pause: JournalStepEntry) -> None:
         """Returns if this task may retry a step. The throttle counts takes, so each task gets one
@@ -470,7 +484,7 @@ class Replay:
 
     def block_if_behind(self, *, has_ended: bool = False) -> bool:
         """For code that has come to rest, or to its end. Returns whether it has blocked the run."""
-        new_ids = [each.new_id for each in self._beginning if not each.future.done()]
+        new_ids = [it.new_id for it in self._beginning + self._readers if not it.future.done()]
         paths = self.tree.paths() | ({b"": False} if has_ended else {})
         mismatch = self.matcher.unasked(new_ids + self.journal.unsent_ids, paths)
         if mismatch is None:
@@ -610,6 +624,8 @@ class Replay:
             await self._resume()
         elif self._must_sync:
             await self._sync()
+        elif self._readers and activity is not BranchActivity.THREAD:
+            await self._serve_readers()
         elif self.failure and is_idle:
             await self._wind_down(self.failure, activity)
         elif not is_idle or not (self._waiting or self._beginning):
@@ -626,6 +642,26 @@ class Replay:
             self._slot.leave()
             await self._listen()
 
+    async def _serve_readers(self) -> None:
+        """Late writes give the run back, unless a step is running."""
+        if not self.journal.has_writes:
+            for parked in self._readers:
+                parked.resume(0)
+            await asyncio.sleep(0)  # Also a cancelled reader must get to leave the list.
+        elif self._is_paused and self.running:
+            await self._listen()
+        elif self._is_paused:
+            self.end(TaskOutcome(NextRunAction.RELEASE))
+        elif self.journal.has_news:
+            await self._sync()
+        else:
+            is_idle = not self.running
+            if self._waiting and self._watch is None:
+                self._sync_soon()
+            delay_ms = await self.journal.wait_for_writes(is_idle=is_idle)
+            if delay_ms and is_idle and self._readers and not self.running:
+                self.end(TaskOutcome(NextRunAction.RELEASE, amount=delay_ms))
+
     def _wait_for_operator(self) -> bool:
         """Blocks the run if one of its branches does so. The others have come to rest."""
         waits = (each.entries[0] for each in self._waiting if each.entries)
@@ -639,6 +675,7 @@ class Replay:
             await self._resume()
             return
         has_work = self.journal.has_news or any(not it.future.done() for it in self._beginning)
+        has_work |= bool(self._readers)
         is_overdue, now_s = False, self._loop.time()
         if activity is BranchActivity.FOREIGN and (has_work or self._waiting):
             self._held_up_s = self._held_up_s or now_s
@@ -721,8 +758,6 @@ class Replay:
                 self._heed_stop()
             self.journal.settle_reported()
             self._note_turns()
-        if self.journal.awaits_writes:
-            await self.journal.poll_writes()
         if not self.journal.has_news:
             self.unstored_s = 0.0
         if not self._waiting:

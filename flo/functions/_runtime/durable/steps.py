@@ -135,13 +135,14 @@ async def step(
         tries += 1
         pause, entry = entry, stored.pop(place.part(tries).id, None) if stored else None
         if entry is None:
+            if replay.journal.has_writes:
+                await replay.after_writes(place.id)
             if effect is not None and replay.journal.needs_guard:
                 replay.journal.must_store = True  # The guard shares the report of the beginning.
             if not replay.may_begin():
                 await replay.begin(place.id)
             if pause is not None and replay.journal.throttles_retries:
                 await replay.pass_throttle(place.id, pause)
-            replay.journal.awaits_writes = replay.journal.has_writes
             is_first = (
                 effect is not None and effect.is_guessed and await _store_beginning(replay, place)
             )
@@ -300,6 +301,8 @@ async def _wait(
 ) -> JournalStepEntry:
     entry = replay.journal.stored.pop(new.id, None)
     if entry is None:
+        if new.kind == StepKind.CALL:
+            await replay.after_writes(new.id)
         await replay.begin(new.id)
         entry = replay.add(new, unsent)
     await replay.until((entry,))
@@ -469,6 +472,9 @@ async def call_each(
     results: list[Any] = [None] * len(values)
     window: dict[int, JournalStepEntry] = {}
     begun, ms = 0, rules.timeout_ms
+    is_stored = (place.part(at).id in stored for at in range(len(values)))
+    if replay.journal.has_writes and values and not any(is_stored):
+        await replay.after_writes(place.id)
     open_maps = replay.journal.open_map(place.id, len(values))
     is_checked = replay.is_sealed or any(
         place.part(at).id in stored for at in range(min(limit, len(values)))
@@ -536,8 +542,9 @@ async def first(replay: Replay, place: StepHeader, rivals: Sequence[Awaitable[_T
 
 async def checkpoint(replay: Replay, place: StepHeader) -> None:
     entry = replay.journal.stored.pop(place.id, None)
-    new = NewStep(*place, _DONE, pooled=replay.journal.has_writes)
-    await replay.until((entry or replay.finish(new, stored_first=True),))
+    if entry is None:
+        await replay.after_writes(place.id)
+    await replay.until((entry or replay.finish(NewStep(*place, _DONE), stored_first=True),))
 
 
 def remember(

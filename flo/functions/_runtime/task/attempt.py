@@ -354,6 +354,8 @@ class FunctionRunAttempt:
             ending = ending._replace(output=trigger.next_input(ending.output))
         if self._journal.has_news:
             await self._journal.report(GO_ON)
+        if self._journal.has_writes and (delay_ms := await self._journal.wait_for_writes()):
+            ending = _RELEASED._replace(amount=delay_ms)
         try:
             await self._report(ending)
         except FloError as error:
@@ -649,6 +651,7 @@ class FunctionRunAttempt:
         root = None if is_resumed else self._play(replay)
         if not limit_ms:
             return await replay.drive(root)
+        self._journal.deadline_s = asyncio.get_running_loop().time() + limit_ms / 1000
         late = TaskOutcome(NextRunAction.AGAIN, describe(overdue(limit_ms)))
 
         def interrupt() -> list[Pending]:

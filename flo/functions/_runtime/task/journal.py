@@ -1,5 +1,6 @@
 """The steps of a run as one task knows them, and the reports that store the new ones."""
 
+import asyncio
 import re
 from bisect import bisect_left
 from collections import deque
@@ -154,7 +155,7 @@ class Journal:
         "_turn",
         "_unsent",
         "_unsettled",
-        "awaits_writes",
+        "deadline_s",
         "early_from",
         "effects",
         "expects_undo",
@@ -216,8 +217,10 @@ class Journal:
         """The output of the last emit, while its event may be on the way: id and position."""
         self.undelivered: list[int] = []
         """The numbers of the reported outbox writes that may not have arrived."""
-        self.has_writes = self.awaits_writes = False
-        """There may be such writes, or unreported ones; and a step waits for them."""
+        self.has_writes = False
+        """There may be such writes, or unreported ones."""
+        self.deadline_s = float("inf")
+        """When the function's timeout ends this task, by the loop's clock."""
         self.has_advanced = False
         """This task has added an ended step, which resets the run's count of failures."""
         self.undos: dict[bytes, bytes] = {}
@@ -421,6 +424,7 @@ class Journal:
             self._unsettled.clear()
             self.mismatches.clear()
             self.late_results.clear()
+            self.undelivered.clear()
             self.undos, self.rollback, self._has_undone = {}, None, False
             self.salts[ROLLED_BACK] = number + 1
         elif step.id == ROLLBACK:
@@ -572,30 +576,28 @@ class Journal:
         self.nbytes += len(heard)
         self._unsent.append((entry.step, entry))
 
-    async def poll_writes(self) -> None:
-        """Waits for the delivery of reported writes, for a bounded time."""
-        if self.undelivered:
-            await own_writes.poll(self)
+    async def wait_for_writes(self, *, is_idle: bool = True) -> int:
+        """Returns 0 if the reported writes arrive soon, or else a delay for the run. An idle task
+        spares its timeout, and does not wait for the writes of earlier tasks."""
+        wait_s = own_writes.WAIT_S
+        if is_idle and self.undelivered:
+            left_s = self.deadline_s - asyncio.get_running_loop().time()
+            wait_s = 0 if self.undelivered[0] < self._task.step_count else min(wait_s, left_s / 4)
+        delay_ms = await own_writes.wait(self, wait_s, self._host.gateway.now_ms())
         unsent = (own_writes.is_write(new, it.unsent.post) for new, it in self._unsent if it.unsent)
-        if not self.undelivered and not any(unsent):
-            self.has_writes = self.awaits_writes = False
+        self.has_writes = bool(delay_ms) or any(unsent)
+        return delay_ms
 
     async def _report(self, ending: TaskOutcome) -> None:
         gateway = self._host.gateway
-        is_forgetting = ending.next is NextRunAction.CONTINUE
-        while self.has_news or (is_forgetting and self.undelivered):
-            if self.undelivered and (
-                own_writes.follows_writes(self._unsent[0][0]) if self._unsent else is_forgetting
-            ):
-                await self.poll_writes()
-                continue
+        while self.has_news:
             emits = any(entry.unsent and entry.unsent.event for _, entry in self._unsent)
             triggers = await insist(gateway.events.triggers) if emits else None
             gateway.events.has_emitted |= emits
             abandoned, self._abandoned = self._abandoned[:ITEMS_MAX], self._abandoned[ITEMS_MAX:]
             steps, unsent_messages, room = self._next_batch(triggers)
             size = SUSPENSION_BYTES_MAX if ending.cache else len(ending.output)
-            is_last = not (self.has_news or (is_forgetting and self.undelivered)) and size <= room
+            is_last = not self.has_news and size <= room
             end = await self._place_among_events(steps, unsent_messages.values())
             posts: list[wire.Post] = []
             for at, unsent in unsent_messages.items():
@@ -726,8 +728,6 @@ class Journal:
         room -= self.marks.size_for(min(self._numbered, STEPS_MAX))
         while self._unsent and len(steps) < ITEMS_MAX and not self._abandoned:
             step, entry = self._unsent[0]
-            if self.undelivered and own_writes.follows_writes(step):
-                break
             size = _STEP_BYTES + len(step.id) + len(step.name) + len(step.output)
             unsent = entry.unsent
             if unsent is not None:

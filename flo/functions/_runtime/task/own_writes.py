@@ -1,5 +1,6 @@
 """Lets a run read its own outbox writes. The cluster notes their delivery in their steps."""
 
+import asyncio
 import logging
 from typing import TYPE_CHECKING
 
@@ -11,7 +12,8 @@ from flo.wire.run_terms import UNDELIVERED, StepKind
 if TYPE_CHECKING:
     from flo.functions._runtime.task.journal import Journal
 
-_POLL_MS = 500
+WAIT_S = 0.5
+_DELAY_MIN_MS, _DELAY_MAX_MS = 50, 30_000
 
 _logger = logging.getLogger("flo.worker")
 
@@ -20,18 +22,22 @@ def is_write(step: NewStep, post: Post) -> bool:
     return step.kind == StepKind.POST and step.pooled and not isinstance(post, RunStart)
 
 
-def follows_writes(step: NewStep) -> bool:
-    """Whether it is a call or a checkpoint, which is stored after earlier writes have arrived."""
-    return step.kind == StepKind.CALL or (step.kind == StepKind.VALUE and step.pooled)
-
-
-async def poll(journal: "Journal") -> None:
-    """Shortens `journal.undelivered`, or waits for a bounded time."""
-    first = journal.undelivered[0]
-    page = await journal.read(first)
-    if page.summary is not None and page.steps and page.steps[0].detail == UNDELIVERED:
-        page = await journal.read(first, page.summary.change, _POLL_MS)
-    journal.undelivered = [it for it in journal.undelivered if _is_left(page, it - first)]
+async def wait(journal: "Journal", wait_s: float, now_ms: int) -> int:
+    """Empties `journal.undelivered` and returns 0, or returns a delay for the run, which grows
+    with the age of the write."""
+    clock = asyncio.get_running_loop().time
+    until_s, seen, left_ms = clock() + wait_s, None, 0
+    while journal.undelivered:
+        first = journal.undelivered[0]
+        page = await journal.read(first, seen, left_ms)
+        journal.undelivered = [it for it in journal.undelivered if _is_left(page, it - first)]
+        seen, left_ms = None, 0
+        if first in journal.undelivered and page.summary is not None:
+            seen, left_ms = page.summary.change, round(1000 * (until_s - clock()))
+            if left_ms <= 0:
+                age_ms = now_ms - page.steps[0].ended_ms
+                return min(max(age_ms // 4, _DELAY_MIN_MS), _DELAY_MAX_MS)
+    return 0
 
 
 def _is_left(page: RunDetails, at: int) -> bool:
