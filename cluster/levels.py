@@ -77,6 +77,7 @@ _CHANGES_OF_21 = [
     "an append can require the stream's last id",
     "a node can move any number of entries to the end of its log",
     "a lease that ends through a freeze or a first crash of the engine costs no attempt",
+    "a rollback has an outcome, and can be continued",
     "a run learns whether its outbox writes were applied",
     "a commit can have conditions beside the versions of keys",
     "a commit can acknowledge messages and records",

@@ -212,7 +212,7 @@ class NewStep(NamedTuple):
     child: bytes = b""
     pooled: bool = False
     """If this wait ends as `DONE`, it only counts towards `least`, and does not wake the run.
-    With this flag a `POST` asks for a receipt, and a worker stores a `VALUE` after the receipts."""
+    With this flag a `POST` asks for a receipt."""
 
 
 class RunHistoryEntry(NamedTuple):
