@@ -116,10 +116,10 @@ def test_rows_of_runs_have_the_fields_of_their_messages():
 
 def test_the_record_of_a_run_is_read_where_it_is_written():
     indexes = {name[1:-3].lower(): at for name, at in vars(record).items() if name.endswith("_AT")}
-    assert sorted(indexes.values()) == list(range(record._ACTOR_AT + 1))
+    assert sorted(indexes.values()) == list(range(record._ROLLBACK_AT + 1))
     for name, at in indexes.items():
         written = record.Run(bytes(16))
-        written.actor = b"makes the row whole"
+        written.rollback = 2  # It makes the row whole.
         value = {bytes: b"marked", int: 77, bool: True}[type(getattr(written, name))]
         setattr(written, name, value)
         assert written.row().index(value) == at
