@@ -141,7 +141,8 @@ class Context:
                 passes other arguments. Default: the function's setting.
             undo: The compensation of each step, call or child of a map. It gets the result, or None
                 if there is none, and then the step's arguments or the child's input. It has the
-                settings that the context had before this call.
+                settings that the context had before this call. It also runs for a child that has
+                rolled itself back.
 
         Example:
             async def careful(ctx: Context) -> None:
@@ -205,11 +206,15 @@ class Context:
         """Registers a compensation, which undoes earlier work if the run fails permanently.
 
         Prefer `options(undo=...)` for a step or call. With `compensate_on_cancel`, Flo guesses from
-        bytecode which one this call follows, and executes `undo` also if that was cut off. A step
-        without a result is repeated first. A child's missing result is None, and passing that on
-        leaves the rollback unfinished. After a failed step, or a failed `gather` of several, the
-        call is not reached. `undo` has the idempotency key of the step directly before this call,
-        or else of the next one.
+        bytecode which one this call follows, or else precedes. Only if that is unambiguous does
+        `undo` get its idempotency key. It also executes if that one was cut off, except for a child
+        that has rolled itself back. A step without a result is repeated first, for up to 5 minutes
+        or its longer `timeout`. After a failed step this call is not reached.
+
+        The rollback is unfinished if a step lacks its result and is ambiguous or has timed out with
+        `attempts=1`; if `undo` gets None for a child's missing result; if steps in a `gather` or
+        other tasks have succeeded and this call was not reached; or if the repeat fails. Patch a
+        failed repeat with the step's result to have it undone, or with None if nothing is left.
 
         Compensations execute as steps in reverse order, and then the run fails. A cancellation or
         missed deadline executes them only with `compensate_on_cancel`, the default of edition 2.
@@ -293,22 +298,31 @@ class Context:
             async def welcome(ctx: Context) -> str:
                 return await ctx.call(greet, "Ada")
         """
-        start = self._replay.host.gateway.new_start(
+        with_key = partial(
+            self._replay.host.gateway.new_start,
             function,
             value,
-            key=key,
             delay=delay,
             priority=priority,
             labels=labels,
             tags=tags,
             parent=self._replay.task.headers,
         )
-        mark = self._mark(_STARTED, value, key)
+        start, mark = with_key(key=key), self._mark(_STARTED, value, key)
         place = self._place(StepKind.CALL, start.function.decode(), mark)
         saga.foresee(self._replay)
         ms, inherits = self._rules.timeout_ms, priority is UNSET_PRIORITY
         steps.admit(self._replay, place, verify_input, function, value, start.input)
-        call = partial(steps.call, self._replay, place, function, start, ms, inherits=inherits)
+        call = partial(
+            steps.call,
+            self._replay,
+            place,
+            function,
+            start,
+            ms,
+            inherits=inherits,
+            with_key=with_key,
+        )
         if not self._is_saga:
             return call()
         effect = Effect(place, result_codec(function), self._rules, values=(value,))

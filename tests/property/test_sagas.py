@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 import flo.testing
-from flo import App, Context, NonRetryableError, current_run
+from flo import App, Context, NonRetryableError, StepError, current_run
 from flo.functions import blocking
 from tests.property.sagas.bank import Bank
 from tests.property.sagas.trial import Trial
@@ -232,3 +232,279 @@ def test_an_undo_that_cannot_take_the_arguments_is_refused_before_its_step(app, 
 
     assert "let it take the result, and then" in flo.testing.record(order).error
     assert not bank.log
+
+
+async def crash_and_cancel(app, function):
+    world, run = await start(app, function)
+    await asyncio.sleep(1.5)
+    world.crash()
+    await run.cancel()
+    return world, run
+
+
+async def patch_and_continue(world, run, value=None):
+    (step,) = [it for it in (await run.details()).steps[-3:] if it.id.startswith("@undo/@")]
+    await run.patch(step.number, value)
+    await run.roll_back()
+    assert (await world.end_of(run)).rollback == "finished"
+
+
+@pytest.mark.parametrize(("begin", "count"), [(start, 3), (crash_and_cancel, 1)])
+@simulated
+async def test_undos_before_the_steps_of_a_loop_get_their_keys(app, bank, begin, count):
+    @app.function
+    async def order(ctx: Context) -> None:
+        for label in "abc":
+            ctx.compensate(bank.refund_key)
+            await ctx.step(bank.request, label, 3)
+        raise NonRetryableError("no")
+
+    world, run = await begin(app, order)
+    assert (await world.end_of(run)).rollback == "finished"
+    assert (kinds(bank), bank.standing) == (["charge"] * count + ["refund"] * count, {})
+
+
+@pytest.mark.parametrize("form", ["cleans", "takes_result", "ambiguous"])
+@simulated
+async def test_a_step_between_two_undos_is_repeated_only_if_the_second_is_its_own(app, bank, form):
+    async def clean_up(): ...
+
+    @app.function
+    async def cleans(ctx: Context) -> None:
+        ctx.compensate(clean_up)
+        await ctx.step(bank.request, "a", 3)
+        ctx.compensate(bank.refund_key)
+        await ctx.step(clean_up)
+
+    @app.function
+    async def takes_result(ctx: Context) -> None:
+        ctx.compensate(clean_up)
+        receipt = await ctx.step(bank.request, "a", 3)
+        await clean_up()
+        ctx.compensate(bank.refund_key, receipt)
+
+    @app.function
+    async def ambiguous(ctx: Context) -> None:
+        ctx.compensate(clean_up)
+        await ctx.step(bank.request, "a", 3)
+        ctx.compensate(bank.refund_key)
+
+    world, run = await crash_and_cancel(app, app.functions[form])
+    found = (await world.end_of(run)).rollback, kinds(bank).count("charge"), len(bank.standing)
+    assert found == (("unfinished", 1, 1) if form == "ambiguous" else ("finished", 2, 0))
+
+
+@pytest.mark.parametrize("form", ["gather", "group", "caught"])
+@simulated
+async def test_a_charge_beside_a_failed_task_is_reported(app, bank, form):
+    @app.function
+    async def gather(ctx: Context) -> None:
+        await asyncio.gather(ctx.step(bank.request, "a", 3), ctx.step(bank.decline, 1))
+        ctx.compensate(bank.refund_label, "a")
+
+    @app.function
+    async def group(ctx: Context) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(ctx.step(bank.request, "a", 3))
+            tasks.create_task(ctx.step(bank.decline, 1))
+        ctx.compensate(bank.refund_label, "a")
+
+    @app.function
+    async def caught(ctx: Context) -> None:
+        try:
+            await asyncio.gather(ctx.step(bank.request, "a", 3), ctx.step(bank.decline, 1))
+            ctx.compensate(bank.refund_label, "a")
+        except StepError:
+            ctx.compensate(bank.refund_label, "b")
+            raise
+
+    world, run = await start(app, app.functions[form])
+    assert (await world.end_of(run)).not_undone.startswith("request: it has begun")
+    await patch_and_continue(world, run)
+
+
+@pytest.mark.parametrize("begin", [start, crash_and_cancel])
+@simulated
+async def test_undos_after_a_gather_share_no_key(app, bank, begin):
+    keys = set()
+
+    async def refund():
+        keys.add(current_run().idempotency_key)
+
+    @app.function
+    async def order(ctx: Context) -> None:
+        charges = ctx.step(bank.request, "a", 0), ctx.step(bank.request, "b", 3)
+        await asyncio.gather(*charges, ctx.step(bank.decline, 0), return_exceptions=True)
+        ctx.compensate(refund)
+        ctx.compensate(refund)
+        raise NonRetryableError("no")
+
+    world, run = await begin(app, order)
+    assert (await world.end_of(run)).rollback == "finished"
+    assert len(keys | set(bank.standing)) == 4
+
+
+@pytest.mark.parametrize("is_declared", [False, True])
+@simulated
+async def test_only_a_declared_undo_follows_the_rollback_of_a_child(app, bank, is_declared):
+    @app.function
+    async def child(ctx: Context) -> None:
+        await ctx.options(undo=bank.refund_key).step(bank.request, "a", 0)
+        await ctx.sleep(50)
+
+    @app.function
+    async def order(ctx: Context) -> None:
+        await ctx.options(undo=bank.refund_key if is_declared else None).call(child)
+        ctx.compensate(bank.refund_key)
+
+    world, run = await crash_and_cancel(app, order)
+    assert (await world.end_of(run)).rollback == "finished"
+    assert kinds(bank).count("refund") == 1 + is_declared
+
+
+@simulated
+async def test_a_retry_reuses_a_keyed_child_only_if_it_has_no_undo(app, bank):
+    pay = app.function(bank.charge)
+
+    @app.function
+    async def order(ctx: Context) -> None:
+        await ctx.call(pay, "fee", key="fee")
+        await ctx.options(undo=bank.refund_key).call(pay, "goods", key="goods")
+        await ctx.step(bank.decline, 0)
+
+    world, run = await start(app, order)
+    for _ in range(2):
+        await world.end_of(run)
+        await run.retry()
+    await world.end_of(run)
+    assert (kinds(bank), bank.breaches) == (["charge"] + ["charge", "refund"] * 3, [])
+
+
+@simulated
+async def test_the_undo_after_a_helper_is_not_that_of_an_earlier_step(app, bank):
+    async def pay(ctx):
+        return await ctx.step(bank.charge, "a")
+
+    @app.function
+    async def order(ctx: Context) -> None:
+        await ctx.step(bank.request, "mail", 3)
+        receipt = await pay(ctx)
+        ctx.compensate(bank.refund_receipt, receipt)
+
+    world, run = await crash_and_cancel(app, order)
+    assert ((await world.end_of(run)).not_undone, kinds(bank)) == (None, ["charge"])
+
+
+@simulated
+async def test_a_single_attempt_that_timed_out_is_reported_and_not_repeated(app, bank):
+    @app.function
+    async def order(ctx: Context) -> None:
+        await ctx.options(attempts=1, timeout=2).step(bank.transaction, "a", 3)
+        ctx.compensate(bank.refund_key)
+
+    world, run = await start(app, order)
+    assert ((await world.end_of(run)).rollback, kinds(bank)) == ("unfinished", ["charge"])
+
+
+@pytest.mark.parametrize("result", [None, "receipt"])
+@simulated
+async def test_a_refused_repeat_is_reported_and_its_patch_is_the_result(app, bank, result):
+    async def book() -> str:
+        if bank.standing:
+            raise NonRetryableError("already booked")
+        return await bank.transaction("a", 2)
+
+    @app.function
+    async def order(ctx: Context) -> None:
+        await ctx.step(book)
+        ctx.compensate(bank.refund_key)
+
+    world, run = await crash_and_cancel(app, order)
+    assert "already booked" in (await world.end_of(run)).not_undone
+    await patch_and_continue(world, run, result)
+    assert kinds(bank).count("refund") == bool(result)
+
+
+@simulated
+async def test_a_cancel_during_the_backoff_after_a_lost_reply_refunds(app, bank):
+    @app.function(backoff=(3600, 3600))
+    async def order(ctx: Context) -> None:
+        ctx.compensate(bank.refund_receipt, await ctx.step(bank.lose_reply, "a"))
+
+    world, run = await crash_and_cancel(app, order)
+    assert ((await world.end_of(run)).rollback, bank.standing) == ("finished", {})
+
+
+@pytest.mark.parametrize(("seconds", "end"), [(90, ["refund"]), (400, [])])
+@simulated
+async def test_a_long_step_is_repeated_once(app, bank, seconds, end):
+    async def provision() -> None:
+        bank.charge("a")
+        await asyncio.sleep(seconds)
+
+    @app.function
+    async def order(ctx: Context) -> None:
+        await ctx.step(provision)
+        ctx.compensate(bank.refund_key)
+
+    world, run = await crash_and_cancel(app, order)
+    assert (await world.end_of(run)).rollback == ("finished" if end else "unfinished")
+    assert kinds(bank) == ["charge", "charge", *end]
+
+
+@simulated
+async def test_each_cut_step_costs_a_few_replays_under_a_timeout(app, bank):
+    replays = []
+
+    @app.function(timeout=100)
+    async def order(ctx: Context) -> None:
+        replays.append(None)
+        for at in range(20):
+            try:
+                receipt = await ctx.options(timeout=1, attempts=1).step(bank.charge, str(at))
+            except StepError:
+                continue
+            ctx.compensate(bank.refund_receipt, receipt)
+        raise NonRetryableError("no")
+
+    world, run = await start(app, order)
+    assert ((await world.end_of(run)).rollback, len(bank.refunded)) == ("finished", 20)
+    assert len(replays) < 5 * 20
+
+
+@pytest.mark.parametrize("way", ["step", "call"])
+@pytest.mark.parametrize("is_declared", [False, True])
+@simulated
+async def test_a_patch_settles_code_that_has_outlasted_the_wait(app, bank, way, is_declared):
+    charge = app.function(bank.charge)
+
+    async def pay(ctx):
+        await getattr(ctx.options(undo=bank.refund_key if is_declared else None), way)(charge, "a")
+        ctx.compensate(bank.refund_key)
+
+    @app.function
+    async def order(ctx: Context) -> None:
+        await ctx.first(pay(ctx), ctx.step(bank.decline, 1))
+
+    world, run = await start(app, order, seconds=400)
+    await world.end_of(run)
+    await patch_and_continue(world, run)
+    assert "refund" not in kinds(bank)
+
+
+@pytest.mark.parametrize("edition", [1, 2])
+@simulated
+async def test_only_edition_2_waits_for_a_first_undo_with_options(bank, edition):
+    app = App("shop", edition=edition)
+
+    async def pay(ctx):
+        await ctx.step(bank.transaction, "a", 4)
+        ctx.options(attempts=2).compensate(bank.refund_label, "a")
+
+    @app.function
+    async def order(ctx: Context) -> None:
+        await asyncio.gather(pay(ctx), ctx.step(bank.decline, 1))
+
+    world, run = await start(app, order)
+    await world.end_of(run)
+    assert kinds(bank) == ([] if edition == 1 else ["charge", "refund"])

@@ -12,8 +12,6 @@ from flo.wire.messages.run_sagas import UNDO as UNDO
 
 COMPENSATE = b"@compensate/"
 """It begins the id of the step that registers an undo."""
-NO_EFFECT = b"@failed"
-"""The output of a `REPEAT` after a permanent error."""
 RUNNING, LEFT = UNDO + b"@running/", UNDO + b"@left/"
 """With the id of a step or call that a rollback cannot undo: since it goes on, or otherwise."""
 DEFAULTS = b"@defaults"

@@ -36,6 +36,12 @@ class Bank:
             raise ConnectionError
         return await self.transaction(label, seconds)
 
+    async def lose_reply(self, label: str) -> str:
+        key = self.charge(label)
+        if current_run().attempt == 1:
+            raise ConnectionError
+        return key
+
     async def decline(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
         raise NonRetryableError("declined")

@@ -22,7 +22,8 @@ async def async_job(label: str) -> str:
 class Program:
     """`source` defines the function `main`. Each charge has an undo in one of the `forms`."""
 
-    def __init__(self, rng, forms):
+    def __init__(self, rng, forms, *, has_variants=False):
+        self._has_variants = has_variants
         self._rng, self._forms, self._numbers = rng, forms, count()
         self.source = _JOBS
         ending = rng.choice(("await ctx.step(bank.decline, 0)", "await ctx.sleep(3)"))
@@ -80,9 +81,25 @@ class Program:
         else:
             call = f"call({self._helper(depth, '@app.function(**options)')}, {label})"
             undo = "bank.refund_label"
+        variant = self._has_variants and rng.choice(("key", "loop", "join", "lost reply"))
+        if variant == "key" and kind == "job":
+            call = f"call({job}, {label}, key={label})"
+        elif variant == "lost reply" and kind == "step":
+            call = f"step(bank.lose_reply, {label})"
+        elif variant == "join" and form == "after" and kind == "step":
+            rival = rng.choice(("ctx.sleep(1)", "ctx.step(bank.decline, 1)"))
+            work = f"result, _ = await asyncio.gather(ctx.{call}, {rival})"
+            return [work, "ctx.compensate(bank.refund_receipt, result)"]
+        lines = self._with_undo(form, options, call, label=label, undo=undo, after=after)
+        if variant == "loop":
+            body = [f"    {each}".replace(label, f"{label} + turn") for each in lines]
+            return ["for turn in 'ab':", *body]
+        return lines
+
+    def _with_undo(self, form, options, call, *, label, undo, after):
         if form == "declared":
             return [f"await ctx.options({options}undo={undo}).{call}"]
         work = f"result = await ctx.options({options}).{call}"
         if form == "before":
             return [f"ctx.compensate(bank.refund_label, {label})", work]
-        return [work, f"ctx.compensate({rng.choice(after)})"]
+        return [work, f"ctx.compensate({self._rng.choice(after)})"]

@@ -17,7 +17,7 @@ class Trial:
     def __init__(self, seed, crashes=None):
         rng = self.rng = Random(seed)
         self.forms = rng.choice((FORMS, FORMS[:1], FORMS[:1], FORMS[1:2], FORMS[2:]))
-        self.source = Program(rng, self.forms).source
+        self.source = Program(rng, self.forms, has_variants=seed % 4 == 1).source
         self.bank, self.app = Bank(), App("shop", edition=2)
         self.limits = rng.choice(({}, {}, {}, {"deadline": rng.uniform(1, 5)}, {"timeout": 3}))
         if "timeout" in self.limits:  # It cancels async code, so nobody could wait for a request.
@@ -86,7 +86,10 @@ class Trial:
         if status.rollback == "unfinished":
             if not status.not_undone:
                 bank.breaches.append("an unfinished rollback does not say what is left")
-            if "after" not in self.forms and not (bank.refuses_refunds or self.is_forced):
+            # An undo before one step also follows another, whose refused repeat proves nothing.
+            lines = (status.not_undone or "").splitlines()
+            is_refused = "before" in self.forms and all("repeat decline" in it for it in lines)
+            if not ("after" in self.forms or is_refused or bank.refuses_refunds or self.is_forced):
                 bank.breaches.append(f"the rollback is unfinished: {status.not_undone}")
         elif status.state != "completed":
             standing = dict(bank.standing)

@@ -52,6 +52,12 @@ class Branch:
         """Its latest step or call, if that has an undo."""
         self.undo: bytes = parent.undo if parent else b""
         """The key of a `ctx.compensate` after which it has begun no step or call."""
+        self.leading: str = parent.leading if parent else ""
+        """The name of that undo, if it may belong to the next step or call."""
+        self.lacks_undo = False
+        """No undo was seen for its latest step or call."""
+        self.joined: list[Effect] = []
+        """The effects in other tasks that its next `ctx.compensate` seems to follow."""
         self.thread_frame: FrameType | None = None
         """Where the thread of a `def` function waits for the context."""
         self.in_thread = False
@@ -63,6 +69,12 @@ class Branch:
         self.late_calls = 0
         """Its calls of the context after the end of the task."""
         self._counts: dict[bytes, int] = {}
+
+    def drop_joined(self) -> None:
+        """After the error of a task the code gets no results, unless a `gather` returns errors."""
+        awaited = getattr(self.task, "_fut_waiter", None)
+        if not hasattr(awaited, "_children") or getattr(awaited, "_exception", None):
+            self.joined = []
 
     def next_id(self, name: bytes) -> bytes:
         count = self._counts[name] = self._counts.get(name, 0) + 1
@@ -121,6 +133,8 @@ class BranchTree:
     def ended(self, task: asyncio.Future[Any]) -> None:
         branch = self.branches.pop(task)
         branch.task = branch.effect = None
+        if (parent := branch.parent) and parent.joined and getattr(task, "_exception", None):
+            task.get_loop().call_soon(parent.drop_joined)  # After the task's other callbacks.
         self.hold(branch)
         self.size -= 1
         if self._on_end is not None:

@@ -11,7 +11,6 @@ from zlib import crc32
 from flo._rpc.retry_loop import insist
 from flo.exceptions import StepError, ValidationError
 from flo.functions._runtime.durable import children, steps
-from flo.functions._runtime.durable.cut_code import RESULT_S
 from flo.functions._runtime.durable.effects import Effect
 from flo.functions._runtime.durable.probe import Probe
 from flo.functions._runtime.durable.replay import Replay
@@ -20,7 +19,6 @@ from flo.functions._runtime.interruption.time_limits import TIMEOUT_ERROR
 from flo.functions._runtime.task.journal import GO_ON, JournalStepEntry, TaskOutcome
 from flo.functions._store.step_ids import (
     LEFT,
-    NO_EFFECT,
     REPEAT,
     ROLLBACK,
     ROLLED_BACK,
@@ -47,7 +45,7 @@ _STEP, _VALUE = StepKind.STEP.value, StepKind.VALUE.value
 _DONE, _FAILED = StepStatus.DONE.value, StepStatus.FAILED.value
 _OWN_FAILURES = (b"failed", b"refused")
 _UNKNOWN_UNDO = (
-    "it was cut off, and the ctx.compensate after it {}: undo it yourself and patch this step, and"
+    "it has begun, and the ctx.compensate after it {}: undo it yourself and patch this step, and"
     " declare its undo with ctx.options(undo=...)"
 )
 
@@ -64,7 +62,8 @@ class _StoredForm(Codec[bytes]):
         self._inner = inner
 
     def encode(self, value: object, what: str) -> bytes:
-        return b"null" if self._inner is None else self._inner.encode(value, what)
+        data = b"null" if self._inner is None else self._inner.encode(value, what)
+        return b"null " if self._inner and data == b"null" else data  # Unlike an operator's patch.
 
     def decode(self, data: bytes, what: str) -> bytes:
         return data
@@ -174,6 +173,11 @@ class Rollback(Replay):
     def _is_running(self, effect: Effect) -> bool:
         return bool(self._left) and any(RUNNING + each in self._left for each in effect.ids)
 
+    def _is_settled(self, ids: list[bytes], prefix: bytes = RUNNING) -> bool:
+        """Whether they are undone already, which an operator says by a patch."""
+        found = (self._by_id.get(prefix + each) for each in ids)
+        return bool(ids) and all(each and each[-1].status == _DONE for each in found)
+
     async def _play(self, run_probe: RunProbe) -> None:
         try:
             await self._undo_cut(run_probe)
@@ -193,8 +197,10 @@ class Rollback(Replay):
             if (effect := effects.get(key)) is not None and effect.rules.undo is not None:
                 await self._undo_declared(effect, effect.rules.undo)
             elif (undo := self.undos.get(key)) is not None:
-                if key not in early and undo.effect not in running:
-                    await self._execute(UNDO + key, undo, self._key_of(undo.effect))
+                own = undo.effect if undo.has_key else None
+                is_settled = own and self._is_settled(own.ids)
+                if key not in early and undo.effect not in running and not is_settled:
+                    await self._execute(UNDO + key, undo, self._key_of(own))
             elif UNDO + key not in self.journal.stored:
                 self.block(_lack_of(name, self.journal.rollback or b""))
 
@@ -205,13 +211,13 @@ class Rollback(Replay):
             work = partial(undo.work, self._decode(effect, end), *args, **keywords)
             return undo._replace(work=work)
 
-        if (work := effect.work) is not None and not self._is_running(effect):
+        if (work := effect.work) and not (self._is_running(effect) or self._is_settled(effect.ids)):
             whole = given(self._end_of_step(effect), *work.args, **work.keywords)
             await self._execute(UNDO + effect.place.id, whole, self._key_of(effect))
         for step_id, value in reversed(list(zip(effect.ids, effect.values, strict=False))):
             calls = (
                 {}
-                if RUNNING + step_id in self._left
+                if RUNNING + step_id in self._left or self._is_settled([step_id])
                 else {it.child: it for it in self._by_id[step_id]}
             )
             for at, call in enumerate(calls.values()):
@@ -222,15 +228,36 @@ class Rollback(Replay):
     async def _undo_cut(self, run_probe: RunProbe) -> None:
         """Executes the undos that the code would have registered after cut effects."""
         ends: dict[bytes, list[_End]] = {}
-        results: dict[bytes, object] = {}
         for effect in self.journal.cut_effects():
             key = effect.place.id
-            if not self._is_running(effect) and (found := await self._ends_of(effect)):
-                values = [self._decode(effect, each) for each in found]
-                ends[key], results[key] = found, values if effect.is_map else values[0]
+            is_settled = self._is_settled(effect.ids) or self._is_settled([key], LEFT)
+            found = [] if is_settled or self._is_running(effect) else await self._ends_of(effect)
+            if not all(each.is_undone for each in found):
+                ends[key] = found
+        # With a timeout each undo has its own task, which must not probe for all the others.
+        for key in reversed(list(ends)) if self._limit_ms else ():
+            effect, left = self.journal.effects[key], len(self._left)
+            if not effect.is_joined:
+                has_undos = await self._undo_probed(run_probe, {key: ends.pop(key)})
+                if has_undos and len(self._left) == left and LEFT + key not in self._left:
+                    done = NewStep(LEFT + key, effect.place.name, _VALUE, _DONE)
+                    self.journal.give_turn(self.journal.add(done))
+        await self._undo_probed(run_probe, ends)
+        for effect in self.journal.unclaimed_effects() + [self.journal.effects[it] for it in ends]:
+            if effect.is_joined and not effect.is_claimed:
+                self._leave_cut(effect, "was not reached")
+
+    async def _undo_probed(self, run_probe: RunProbe, ends: dict[bytes, list[_End]]) -> bool:
+        """Returns whether it has found an undo."""
+        effects, results = self.journal.effects, dict[bytes, object]()
+        for key, found in ends.items():
+            values = [self._decode(effects[key], each) for each in found]
+            results[key] = values if effects[key].is_map else values[0]
         known = {each.identity for each in self.undos.values()}
         late: list[tuple[bytes, Compensation, str]] = []
         while results and (probe := await run_probe(self._steps, results)).found:
+            for key in effects.keys() & probe.journal.effects:
+                effects[key].is_claimed |= probe.journal.effects[key].is_claimed
             for key, undos in probe.found.items():
                 del results[key]
                 late += self._choose(self.journal.effects[key], ends[key], undos, known)
@@ -239,6 +266,7 @@ class Rollback(Replay):
             self._leave_cut(self.journal.effects[key], "was not reached by a replay")
         for each in reversed(late):
             await self._execute(*each)
+        return bool(late)
 
     def _choose(
         self,
@@ -250,12 +278,7 @@ class Rollback(Replay):
         """The code has got None in place of each result that is missing."""
         missing = [each for each in ends if each.output is None]
         is_unknown = not all(each.is_undone for each in missing)
-        if (
-            missing
-            and not undos
-            and not effect.preceded_by
-            and not all(it.is_undone for it in ends)
-        ):
+        if missing and not undos:
             self._leave_cut(effect, "needs its result")
         for undo, follows_post in undos:
             given = (*undo.work.args, *undo.work.keywords.values())
@@ -268,17 +291,15 @@ class Rollback(Replay):
             if missing and any(each is None for each in items):
                 if is_unknown:
                     self._leave_cut(effect, "has got None for its result")
-                elif not effect.is_map:
-                    continue
                 undo = undo._replace(rules=undo.rules._replace(attempts=1))
             undo_id = b"%b%b/%x" % (UNDO, effect.place.id, crc32(undo.key))
-            yield undo_id, undo, self._key_of(effect)
+            yield undo_id, undo, self._key_of(undo.effect if undo.has_key else None)
 
     def _leave_cut(self, effect: Effect, why: str) -> None:
         self._leave(LEFT + effect.place.id, effect.place.name, _UNKNOWN_UNDO.format(why))
 
     async def _ends_of(self, effect: Effect) -> list[_End]:
-        """Empty if nothing has begun. A step without a result is repeated."""
+        """Empty if nothing has begun. A step without a result is repeated, or else reported."""
         if effect.work is None:
             calls = [self._by_id[each][-1] for each in effect.ids if self._by_id[each]]
             if all(it.detail in _OWN_FAILURES and TIMEOUT_ERROR not in it.output for it in calls):
@@ -291,13 +312,17 @@ class Rollback(Replay):
         is_unstorable = any(each.status != _FAILED for each in self._by_id[effect.place.id])
         if end.output is not None or is_unstorable:
             return [end]
-        ms = max(rules.timeout_ms or 0, round(1000 * RESULT_S))
-        rules = rules._replace(timeout_ms=ms, attempts=min(rules.attempts, 3))
+        if not effect.is_sure or (rules.attempts == 1 and self._by_id[effect.place.id]):
+            self._leave_cut(effect, "needs its result" if effect.is_sure else "may be another's")
+            return []
+        ms, attempts = max(rules.timeout_ms or 0, WAIT_MS), min(rules.attempts, 3)
+        backoff_ms = min(rules.backoff_ms, (5000, 5000))
+        rules = rules._replace(timeout_ms=ms, attempts=attempts, backoff_ms=backoff_ms)
         again = Compensation(f"repeat {text_of(effect.place.name)}", effect.work, rules)
         output = await self._execute(
             REPEAT + effect.place.id, again, self._key_of(effect), effect.codec
         )
-        return [] if output in (None, NO_EFFECT) else [_End(output)]
+        return [] if output in (None, b"null") else [_End(output)]
 
     def _end_of_step(self, effect: Effect) -> _End:
         done = (each.output for each in self._by_id[effect.place.id] if each.status == _DONE)

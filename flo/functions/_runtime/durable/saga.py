@@ -6,7 +6,6 @@ from inspect import CO_COROUTINE
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from flo.functions._runtime.durable import refusals, steps
-from flo.functions._runtime.durable.branches import BranchTree
 from flo.functions._runtime.durable.effects import Effect
 from flo.functions._runtime.durable.lookahead import asks_context, frames_of
 from flo.functions._runtime.durable.replay import Replay
@@ -32,7 +31,8 @@ class Compensation(NamedTuple):
     function: Function[Any, Any] | None = None
     """Whose code it is."""
     effect: Effect | None = None
-    """Whose idempotency key it gets."""
+    has_key: bool = False
+    """It surely belongs to that effect, and so gets its idempotency key."""
     key: bytes = b""
     identity: bytes = b""
     """Unlike the key, it is the same in a replay that has registered more undos before."""
@@ -47,7 +47,17 @@ def register(replay: Replay, undo: Compensation, mark: StepFingerprint) -> None:
     key, branch = place.id, replay.branch()
     effect = branch.effect if branch.effect is not None and branch.effect.is_guessed else None
     identity = key.rpartition(b"#")[0] + mark.digest + (effect.place.id if effect else b"")
-    undo = undo._replace(effect=effect, key=key, identity=identity)
+    claimed = {it for it in (effect, *branch.joined) if it and not it.is_claimed}
+    has_key = len(claimed) == 1 and all(it.is_sure for it in claimed)
+    if branch.joined:
+        effect = branch.effect = branch.joined[-1]
+    for each in claimed:
+        each.is_claimed = True
+    undo = undo._replace(effect=effect, has_key=has_key, key=key, identity=identity)
+    if replay.policy.compensate_on_cancel:
+        follows = effect.is_sure if effect else branch.lacks_undo
+        name = "?" if effect else getattr(undo.work.func, "__name__", undo.name)
+        branch.undo, branch.leading, branch.joined = key, "" if follows else name, []
     if replay.probe is not None:
         replay.journal.stored.pop(COMPENSATE + key, None)
         replay.probe.note(undo)
@@ -56,7 +66,6 @@ def register(replay: Replay, undo: Compensation, mark: StepFingerprint) -> None:
     if is_new and undo.function is not None:
         steps.admit(replay, place, refusals.verify_options, undo.function, undo.rules)
     if replay.policy.compensate_on_cancel:
-        branch.undo = key
         # Directly after an effect, a crash leaves enough to find this undo again.
         is_found = effect is not None and effect.returned_at == replay.journal.count
         replay.journal.must_store |= is_new and not is_found
@@ -96,14 +105,15 @@ def foresee(replay: Replay) -> None:
         frame = frame.f_back
     if is_in_task and replay.tree.size > 1 and not replay.has_searched:
         replay.has_searched = True
-        journal.expects_undo = may_register(replay.tree)
+        journal.expects_undo = may_register(replay)
 
 
-def may_register(tree: BranchTree) -> bool:
+def may_register(replay: Replay) -> bool:
     """Whether the code of a living branch has `ctx.compensate`. If a branch fails before any has
     registered an undo, only this tells a saga from a function that shall fail at once."""
-    frames = (frame for task in tree.branches for frame in frames_of(task))
-    return any("compensate" in each.f_code.co_names and asks_context(each) for each in frames)
+    frames = (frame for task in replay.tree.branches for frame in frames_of(task))
+    asks = partial(asks_context, is_wide=replay.policy.compensate_on_cancel)
+    return any("compensate" in each.f_code.co_names and asks(each) for each in frames)
 
 
 def begin(journal: Journal, error: bytes) -> None:

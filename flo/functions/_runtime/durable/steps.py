@@ -34,7 +34,7 @@ from flo.functions._store import topics
 from flo.functions._store.event_records import Event
 from flo.functions._store.gateway import Target, result_codec, verify_input
 from flo.functions._store.step_fingerprints import PAGE_STEPS, StepFingerprint
-from flo.functions._store.step_ids import NO_EFFECT, REPEAT
+from flo.functions._store.step_ids import REPEAT
 from flo.functions._store.values import Codec, cut, describe, text_of
 from flo.functions.outbox import UnsentMessage, unsent_of
 from flo.wire.messages.engine_terms import EventWait, encode_listen
@@ -153,6 +153,10 @@ async def step(
             has_failed = not is_new or entry.step.status == _FAILED
             if is_first and has_failed and not entry.step.output.startswith(TIMEOUT_ERROR):
                 replay.journal.begun.remove(place.id)
+            if effect is not None and effect.is_guessed:
+                # Part 0 stands for a backoff: the failed attempt may only have lost its reply.
+                begun = replay.journal.begun
+                (begun.remove if is_new else begun.add)(place.part(0).id)
     if effect is not None:
         effect.has_result = entry.step.status == _DONE
     if not replay.may_see(entry):
@@ -263,8 +267,7 @@ def _add_failure(
         _keep_traceback(replay, outer.scope, name, failure)
     text, is_final = describe(failure), tries >= rules.attempts or is_permanent(failure)
     asked_ms = retry_delay_ms(failure, replay.host.gateway.now_ms())
-    if place.id.startswith(REPEAT) and is_permanent(failure):
-        return replay.finish(NewStep(*place, _DONE, NO_EFFECT, took_ms))
+    is_final |= place.id.startswith(REPEAT) and isinstance(failure, TimeoutError)
     if is_final or _lacks_room_for_undos(replay):
         return replay.finish(NewStep(*place, _FAILED, text, took_ms))
     place = place.part(tries)._replace(kind=_TRY)
@@ -446,7 +449,13 @@ async def call(
     ms: int | None,
     *,
     inherits: bool,
+    with_key: Callable[..., RunStart],
 ) -> object:
+    journal = replay.journal
+    if (effect := journal.effects.get(place.id)) and (effect.is_sure or effect.is_guessed):
+        # A rollback has undone the child with this key, so its result no longer holds.
+        while journal.salts.get(start.run, journal.round) < journal.round:
+            start = with_key(key=f"after-{format_id(start.run)}")
     new = NewStep(*place, _OPEN, ms=ms, child=start.run)
     entry = await _wait(replay, new, _call_message(target, start, inherits=inherits))
     return _outcome(replay, entry, result_codec(target), "result")

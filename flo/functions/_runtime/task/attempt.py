@@ -682,9 +682,7 @@ class FunctionRunAttempt:
         is_early = ending.next is NextRunAction.COMPLETE and replay.matcher.is_behind
         if is_early and not replay.tree.is_closed and replay.block_if_behind(has_ended=True):
             return
-        if self._is_final(ending) and (
-            self._journal.needs_rollback or saga.may_register(replay.tree)
-        ):
+        if self._is_final(ending) and (self._journal.needs_rollback or saga.may_register(replay)):
             if (progress := self._journal.progress) is not None:
                 begun = filter(is_work, self._ahead or ())
                 self._missed = progress.first_unasked(begun, replay.tree.lagging)

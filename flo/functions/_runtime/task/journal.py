@@ -236,7 +236,7 @@ class Journal:
         """No step may begin before the next report, or the present one, has been stored."""
         self.salts: dict[bytes, int] = {}
         """What renews idempotency keys: by id, the number after the latest result that a retry has
-        dropped; and the `round`."""
+        dropped; by child, the number of its first call; and the `round`."""
         self.rollback: bytes | None = None
         """The error for which a rollback has begun."""
         self.marks = StepFingerprints(marks)
@@ -307,11 +307,18 @@ class Journal:
     def cut_effects(self) -> list["Effect"]:
         """Those that may have begun, while the code has not reached the undo that follows them."""
         found = (each for each in self.effects.values() if each.is_guessed and each.is_open)
-        return [it for it in found if not it.work or it.has_result or it.place.id in self.begun]
+        return [it for it in found if not it.work or it.has_result or it.is_among(self.begun)]
+
+    def unclaimed_effects(self) -> list["Effect"]:
+        """Those that have returned in a task, while the code that joins it has reached no undo."""
+        found = (each for each in self.effects.values() if each.is_joined and not each.is_claimed)
+        return [each for each in found if each.returned_at >= 0]
 
     @property
     def needs_rollback(self) -> bool:
-        return bool(self.undos or (self.effects and self.cut_effects()))
+        return bool(
+            self.undos or (self.effects and (self.cut_effects() or self.unclaimed_effects()))
+        )
 
     @property
     def compensates_on_cancel(self) -> bool:
@@ -375,6 +382,8 @@ class Journal:
         for number, step in enumerate(steps):
             if step.id[:1] == b"@" and self._load_mark(number, step):
                 continue
+            if step.child:
+                self.salts.setdefault(step.child, number)
             if step.status >= StepStatus.ABANDONED:
                 is_dropped = step.status == StepStatus.DROPPED and step.kind == StepKind.STEP
                 if is_dropped and not _ERROR.match(step.output):
