@@ -266,7 +266,8 @@ class Context:
                 passes other arguments. Default: the function's setting.
             undo: The compensation of each step, call or child of a map. It gets the result, or None
                 if there is none, and then the step's arguments or the child's input. It has the
-                settings that the context had before this call.
+                settings that the context had before this call. It also runs for a child that has
+                rolled itself back.
 
         Example:
             def careful(ctx: Context) -> None:
@@ -318,11 +319,15 @@ class Context:
         """Registers a compensation, which undoes earlier work if the run fails permanently.
 
         Prefer `options(undo=...)` for a step or call. With `compensate_on_cancel`, Flo guesses from
-        bytecode which one this call follows, and executes `undo` also if that was cut off. A step
-        without a result is repeated first. A child's missing result is None, and passing that on
-        leaves the rollback unfinished. After a failed step, or a failed `gather` of several, the
-        call is not reached. `undo` has the idempotency key of the step directly before this call,
-        or else of the next one.
+        bytecode which one this call follows, or else precedes. Only if that is unambiguous does
+        `undo` get its idempotency key. It also executes if that one was cut off, except for a child
+        that has rolled itself back. A step without a result is repeated first, for up to 5 minutes
+        or its longer `timeout`. After a failed step this call is not reached.
+
+        The rollback is unfinished if a step lacks its result and is ambiguous or has timed out with
+        `attempts=1`; if `undo` gets None for a child's missing result; if steps in a `gather` or
+        other tasks have succeeded and this call was not reached; or if the repeat fails. Patch a
+        failed repeat with the step's result to have it undone, or with None if nothing is left.
 
         Compensations execute as steps in reverse order, and then the run fails. A cancellation or
         missed deadline executes them only with `compensate_on_cancel`, the default of edition 2.
