@@ -34,7 +34,7 @@ def _unless_dropped(step: RunStep) -> StepLabel:
     if step_id.startswith(step_ids.CUT):
         return stored._replace(kind="step", status="done_late")
     if step_id.startswith(step_ids.REPEAT):
-        return stored._replace(status="no_effect") if step.output == step_ids.NO_EFFECT else stored
+        return stored
     if step_id.startswith((step_ids.RUNNING, step_ids.LEFT)) and step.status == "failed":
         return stored._replace(status="not_undone")
     if step_id.startswith(step_ids.UNDO):

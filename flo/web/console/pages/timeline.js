@@ -40,7 +40,7 @@ function meaningOf({ id, kind, name, status, output, detail }) {
     const about = "This step was interrupted, and its code has completed afterwards.";
     return { kind: "step", status: "done late", about };
   }
-  if (id.startsWith("@undo/@repeat/")) return output === "@failed" ? { status: "no effect" } : {};
+  if (id.startsWith("@undo/@repeat/")) return {};
   if (/^@undo\/@(running|left)\//.test(id) && status === "failed") return { status: "not undone" };
   if (id.startsWith("@undo/")) return { kind: "compensation" };
   if (id === "@rollback") return { kind: "", status: "began" };
