@@ -37,7 +37,7 @@ OVERRIDES = """
         get_client().secrets.set("TOKEN", "value")
         with self.settings(FLO_EMBEDDED=settings.FLO_EMBEDDED | {"directory": "./data"}):
             assert get_client().kv.incr("n").value == 2
-        with self.settings(FLO_EMBEDDED="named"):
+        with self.settings(FLO_EMBEDDED={"directory": "named", "partitions": 1}):
             assert get_client().kv.incr("n").value == 1
         with self.settings(FLO_EMBEDDED=settings.FLO_EMBEDDED | {"directory": "named"}):
             assert get_client().kv.incr("n").value == 2

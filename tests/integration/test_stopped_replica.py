@@ -58,7 +58,9 @@ async def test_a_replica_with_too_many_entries_is_replaced(tmp_path, caplog):
     async with nodes_here(tmp_path) as nodes, FloClient(nodes.endpoints) as client:
         stopped, log = nodes.running[3].partitions[1], nodes.running[3]._data.wal.group(1)
         checkpointing = nodes.running[3]._parts.checkpointing
-        while (log.last_index - (checkpointing.index_of(1) or 0)) * len(VALUE) < LOG_BYTES_MAX // 4:
+        least = LOG_BYTES_MAX / 4 / len(VALUE)
+        # A checkpoint that is being written would make the entries few again.
+        while log.last_index - (checkpointing.index_of(1) or 0) < least or checkpointing.is_busy:
             await client.kv.put(KEYS[1], VALUE)
         stopped.transition(ReplicaStatus.FAILED, StopCause("KeyError: 'a bug'"))
         await overwrite(client, KEYS[0], 3 * LOG_BYTES_MAX)

@@ -99,7 +99,7 @@ def test_the_program_in_the_readme_runs(up: Up) -> None:
         [sys.executable, "-c", program], capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stderr
-    assert "b'Ada'" in done.stdout
+    assert done.stdout.splitlines() == ["{'user': 'Ada'}", "{'cents': 450}"]
 
 
 def test_stopped_and_started_again_it_keeps_the_data(up: Up) -> None:
