@@ -326,8 +326,8 @@ class Context:
 
         The rollback is unfinished if a step lacks its result and is ambiguous or has timed out with
         `attempts=1`; if `undo` gets None for a child's missing result; if steps in a `gather` or
-        other tasks have succeeded and this call was not reached; or if the repeat fails. Patch a
-        failed repeat with the step's result to have it undone, or with None if nothing is left.
+        other branches have succeeded and this call was not reached; or if the repeat fails. Patch
+        a failed repeat with the step's result to have it undone, or with None if nothing is left.
 
         Compensations execute as steps in reverse order, and then the run fails. A cancellation or
         missed deadline executes them only with `compensate_on_cancel`, the default of edition 2.

@@ -91,7 +91,7 @@ def deafen(proxy, keep=()):
 
 
 def test_every_listed_method_can_end_without_the_event_loop(client):
-    @flo.App().function()
+    @flo.App(edition=2).function()
     async def job(ctx):
         return None
 

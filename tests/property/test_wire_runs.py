@@ -117,7 +117,7 @@ LATER_FIELDS = {
     FunctionInfo: 1,
     RunDetails: 3,
     RunPage: 1,
-    RunSummary: 4,
+    RunSummary: 7,
     RunSchedulingRules: 2,
     Task: 5,
 }

@@ -129,10 +129,10 @@ class _NamespacedCodec(MsgpackCodec):
         if isinstance(result, EngineTasks):
             return pack(([(it.namespace, _trimmed(it.task, 5)) for it in result.tasks],))
         if isinstance(result, RunPage):
-            runs = [_trimmed(summary, 4) for summary in result.runs]
+            runs = [_trimmed(summary, 7) for summary in result.runs]
             return pack(_trimmed((runs, result.cursor, result.is_filtered), 1))
         if isinstance(result, RunDetails):
-            first = None if result.summary is None else _trimmed(result.summary, 4)
+            first = None if result.summary is None else _trimmed(result.summary, 7)
             return pack((first, *_trimmed(result, 2)[1:]))
         return pack(result)
 

@@ -14,7 +14,14 @@ from flo.wire.messages.run_edits import EDITED, HEAD_BYTES_MAX, StepEdit, encode
 from flo.wire.run_terms import RunState, StepKind, StepStatus
 
 BLANK = RunSummary._make([0] * len(RunSummary._fields))._replace(
-    run=bytes(16), function=b"f", worker=b"", created_ms=1000, key=b"", error=b"", tags=()
+    run=bytes(16),
+    function=b"f",
+    worker=b"",
+    created_ms=1000,
+    key=b"",
+    error=b"",
+    tags=(),
+    not_undone=b"",
 )
 TEXTS = (b"", b"1", b'{"a":1}', b"broken", b"\xff", b"[" * 1000, b"step 1 was: 2", b"a\nb\nc")
 HEADS = (*TEXTS, b'{"kind":"injected","reason":"\\ud800","by":7}', head_of("patched", "why"))

@@ -141,8 +141,10 @@ def test_everything_is_synced_before_it_counts(
 
     state.write()
     monkeypatch.setattr(os, "fsync", recorded)
+    DiskSnapshots(folder, state.store.copy_to)
+    assert [name for name, _ in synced] == [tmp_path.name, "new", "snapshots"]
     snapshots = DiskSnapshots(folder, state.store.copy_to)
-    assert [name for name, _ in synced] == [tmp_path.name, "new", "snapshots", "0000"]
+    assert synced[-1] == ("0000", [])  # A former process may have renamed a file in it.
     snapshots.take().publish(1)
     synced.clear()
     state.write()

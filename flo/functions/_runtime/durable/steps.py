@@ -534,7 +534,8 @@ async def first(replay: Replay, place: StepHeader, rivals: Sequence[Awaitable[_T
         # Losers are replayed too, since their code may have changed variables.
         wanted = tasks if entry is None else tasks[int(entry.step.output) :][:1] or tasks
         if (probe := replay.probe) is not None:
-            await asyncio.wait([*wanted, probe.began], return_when=asyncio.FIRST_COMPLETED)
+            either: list[asyncio.Future[Any]] = [*wanted, probe.began]
+            await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
             wanted, entry = (tasks, None) if probe.began.done() else (wanted, entry)
         await asyncio.wait(wanted, return_when=asyncio.FIRST_COMPLETED)
         winner = next(each for each in wanted if each.done())
