@@ -147,6 +147,7 @@ def test_a_late_response_is_awaited_without_a_second_attempt(proxied, monkeypatc
     assert counts == list(range(1, len(counts) + 1))
 
 
+@pytest.mark.nightly
 def test_a_socket_that_the_network_has_forgotten_is_given_up(proxied):
     with FloClient(proxied.endpoint, timeout_ms="50s") as client:
         main = set(proxied._links)
@@ -266,6 +267,7 @@ def test_ctrl_c_ends_a_wait_for_the_response(client, proxied):
     assert client.kv.counter("n") == 1
 
 
+@pytest.mark.nightly
 def test_a_thousand_threads_share_a_few_sockets_and_one_session(client, proxied):
     sessions = client._wrapped._link.caller.sessions
     session, barrier = sessions.current(0), threading.Barrier(1000)
@@ -310,6 +312,7 @@ def test_the_floor_of_a_shared_session_passes_no_open_write():
     assert session.floor == 501
 
 
+@pytest.mark.nightly
 def test_another_cluster_at_the_same_address_gets_no_call(proxied, monkeypatch):
     refused, close = [], DirectSocket.close
     with LocalCluster(1, 1) as other, FloClient(proxied.endpoint) as client:

@@ -43,6 +43,7 @@ def test_a_new_directory_is_small_and_its_node_imports_no_client(data, monkeypat
     assert sum(each.stat().st_size for each in data.glob("[!e]*/**/*")) <= 4 << 20
 
 
+@pytest.mark.nightly
 def test_a_node_serves_while_a_feature_loads_or_cannot_be_loaded(data, tmp_path, monkeypatch):
     (tmp_path / "sitecustomize.py").write_text(INSTALLATION)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
