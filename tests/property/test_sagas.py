@@ -55,7 +55,9 @@ def test_the_books_of_random_sagas_balance(first):
         assert not Trial(seed).breaches, f"python -m tests.property.sagas {seed}"
 
 
-@pytest.mark.parametrize("seed", [670, 675, 1328], ids=["child", "caught map", "forced cancel"])
+@pytest.mark.parametrize(
+    "seed", [670, 675, 1328, 20787], ids=["child", "caught map", "forced cancel", "second cancel"]
+)
 def test_they_balance_in_rare_cases(seed):
     assert not Trial(seed).breaches
 

@@ -49,11 +49,13 @@ def step_error(txn: ReadTransaction, run: Run) -> bytes:
     return b"" if step is None else step.output
 
 
-def failed_undo(txn: ReadTransaction, run: Run) -> Step | None:
-    """An undo of the run's latest rollback that has failed permanently."""
+def failed_undo(txn: ReadTransaction, run: Run, *, only_executed: bool = False) -> Step | None:
+    """An undo of the run's latest rollback that has failed permanently. With `only_executed`, not
+    a repeated step, nor one that says what is left."""
     for back in range(0 if run.state == COMPLETED else min(run.steps, _ROLLBACK_STEPS_MAX)):
         step = read_step(txn, run, run.steps - 1 - back)
-        if step.status == FAILED and step.id.startswith(UNDO):
+        is_skipped = only_executed and step.id.startswith(UNDO + b"@")
+        if step.status == FAILED and step.id.startswith(UNDO) and not is_skipped:
             return step
         if step.id == ROLLBACK or not step.id.startswith(b"@"):
             break

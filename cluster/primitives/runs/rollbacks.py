@@ -72,4 +72,4 @@ def is_stuck(txn: ReadTransaction, run: Run, now_ms: int) -> bool:
         return False
     is_long = run.state == HELD and now_ms - max(last.ended_ms, run.taken_ms) > _LONG_UNDO_MS
     is_retried = last.kind == TRY and not last.id.startswith(REPEAT)
-    return is_long or is_retried or failed_undo(txn, run) is not None
+    return is_long or is_retried or failed_undo(txn, run, only_executed=True) is not None
