@@ -62,6 +62,11 @@ def test_they_balance_in_rare_cases(seed):
     assert not Trial(seed).breaches
 
 
+@pytest.mark.parametrize("seed", [24437, 24677, 24905])
+def test_a_failed_map_fails_at_the_same_point_in_each_replay(seed):
+    assert not Trial(seed).breaches
+
+
 @pytest.mark.parametrize("seed", range(12))
 @pytest.mark.nightly
 def test_they_balance_after_a_crash_at_every_report(seed):

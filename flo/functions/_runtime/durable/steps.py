@@ -467,6 +467,14 @@ def _mark_of_input(replay: Replay, value: object, rules: StepOptions) -> StepFin
     return mark
 
 
+def _starts_no_more(replay: Replay, calls: list[JournalStepEntry]) -> bool:
+    """A saga's map that has failed must do so at the same point in each replay. New work would
+    wait for later ends, and let other branches continue."""
+    is_saga = replay.journal.compensates_on_cancel and bool(replay.journal.effects)
+    has_failed = is_saga and any(it.turn and it.step.status != _DONE for it in calls)
+    return replay.is_sealed or has_failed
+
+
 async def call_each(
     replay: Replay,
     place: StepHeader,
@@ -496,8 +504,9 @@ async def call_each(
                 replay.ask(place.part(at).id, _mark_of_input(replay, values[at], rules))
             # Stored calls may follow one that was abandoned or dropped. While the replay is
             # behind, what it adds is not reported.
-            is_new = any(place.part(at).id not in stored for at in numbers)
-            if is_new and not replay.is_sealed and (replay.failure or not replay.matcher.is_behind):
+            found = [stored.get(place.part(at).id) for at in numbers]
+            is_over = _starts_no_more(replay, [*window.values(), *filter(None, found)])
+            if None in found and not is_over and (replay.failure or not replay.matcher.is_behind):
                 await replay.begin(place.id)
             replay.check_open()
             if not is_checked:
@@ -506,7 +515,7 @@ async def call_each(
                 await map_limits.check_values(replay, target, values)
             for at in numbers:
                 entry = stored.pop(place.part(at).id, None)
-                if entry is None and replay.is_sealed:  # The code must see the ends of the others.
+                if entry is None and is_over:  # The code must see the ends of the others.
                     entry = JournalStepEntry(NewStep(*place.part(at), _OPEN))
                 elif entry is None:
                     start = replay.host.gateway.new_start(
