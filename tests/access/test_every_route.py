@@ -51,7 +51,7 @@ OTHER_COMMANDS = {
     "projection": "cancel delete pause rebuild resume",
     "queue": "ack configure delete dequeue enqueue limit nack purge touch",
     "queue dlq": "purge requeue",
-    "run": "accept cancel delete patch pause resume retry send start",
+    "run": "accept cancel delete patch pause resume retry rollback send start",
     "schedule": "delete pause resume run",
     "secret": "delete set",
     "stream": "alter append create delete trim",

@@ -308,10 +308,11 @@ def touch(context: Context, command: Fields) -> Result:
         run = run or find_run(context.txn, namespace, run_id)
         if run is None or run.state != HELD or not is_of_task(run, task, worker):
             reasons.append(int(Reason.NOT_FOUND if run is None else Reason.STALE_REPORT))
-            stopped_code.touch(context, namespace, (run_id, task), lease_ms, releases=releases)
             if run is not None and task and task == run.stopped_task:
                 stopped_code.renew(context, run, lease_ms, releases=releases)
                 save(context, run, is_news=False)
+            # Last, since a freed place can change the record of this very run.
+            stopped_code.touch(context, namespace, (run_id, task), lease_ms, releases=releases)
             continue
         if releases:
             give_back(context, run)
