@@ -17,6 +17,8 @@ class WorkerPolicy(NamedTuple):
     """An input that a worker cannot read is left to others while attempts remain."""
     is_strict: bool = False
     """Values that would not come back equal, and calls that a replay would break, are refused."""
+    has_durable_timeouts: bool = False
+    """In a run that it begins, a timeout of asyncio around the run's work is a step."""
     delays_after_crashes: bool = False
     """From its third failure on, a run waits for its backoff after a lost lease too."""
     waits_for_timed_out: bool = False
@@ -52,6 +54,7 @@ _EDITIONS = {
             owns_name=True,
             leaves_input=True,
             is_strict=True,
+            has_durable_timeouts=True,
             delays_after_crashes=True,
             waits_for_timed_out=True,
             reads_own_writes=True,

@@ -3,8 +3,6 @@ run says which was not."""
 
 import asyncio
 import logging
-from functools import wraps
-from random import Random
 
 import pytest
 
@@ -13,7 +11,7 @@ from flo import App, Context, NonRetryableError, StepError, current_run
 from flo.functions import blocking
 from tests.property.sagas.bank import Bank
 from tests.property.sagas.trial import Trial
-from tests.property.sagas.world import World, simulate
+from tests.property.sagas.world import simulated, start
 
 
 @pytest.fixture(autouse=True)
@@ -29,19 +27,6 @@ def app():
 @pytest.fixture
 def bank():
     return Bank()
-
-
-def simulated(test):
-    @wraps(test)
-    def run(**fixtures):
-        simulate(test(**fixtures), Random(0))
-
-    return run
-
-
-async def start(app, function, *, seconds=3):
-    world = World(Random(0), app, lambda: seconds)
-    return world, await world.start(function)
 
 
 def kinds(bank):

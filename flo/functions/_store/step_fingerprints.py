@@ -6,10 +6,10 @@ They are a part of the run's memo, which every release keeps and none shows. The
 
 The first of the four is 0 for no mark, 1 for one without code, and else 2 + the index of a name.
 The other three are the digest. A first line of digits is no name, but `StepFingerprints.inserted`.
-`@strict` among the names says that the run is strict. A name that begins with `@progress ` has
-the run's progress; it is replaced in its place, so that the indexes of the others stay. So is
-one that begins with `@arguments `, which has the text of `argument_digests`, and one that begins
-with `@begun `, which has that of `begun_steps`.
+`@strict` among the names says that the run is strict, and `@timeouts` that its timeouts of asyncio
+are durable. A name that begins with `@progress ` has the run's progress; it is replaced in its
+place, so that the indexes of the others stay. So is one that begins with `@arguments `, which has
+the text of `argument_digests`, and one that begins with `@begun `, which has that of `begun_steps`.
 
 A report replaces the whole memo, so a long run's rows move to its notes, in pages of 200 steps.
 A first line `@pages N` says that the memo's rows begin behind N pages. Such a note has the page's
@@ -32,6 +32,7 @@ _SIZE = 1 + DIGEST_BYTES
 _NAMES_MAX = 254
 _LINE_BYTES = 6
 _STRICT = b"@strict"
+_TIMEOUTS = b"@timeouts"
 _PROGRESS = b"@progress "
 _BEGUN = b"@begun "
 _PAGES = b"@pages "
@@ -85,8 +86,16 @@ class StepFingerprints:
     def is_strict(self) -> bool:
         return _STRICT in self._names
 
+    @property
+    def has_durable_timeouts(self) -> bool:
+        return _TIMEOUTS in self._names
+
     def make_strict(self) -> None:
         self._names.append(_STRICT)
+
+    def make_timeouts_durable(self) -> None:
+        if _TIMEOUTS not in self._names:
+            self._names.append(_TIMEOUTS)
 
     @property
     def progress(self) -> bytes:

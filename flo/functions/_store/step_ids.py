@@ -26,6 +26,10 @@ ARGUMENTS = MISMATCH + b"arguments/"
 """With its own number, the id of the last step of a run that other arguments have blocked. Its edit
 accepts other arguments for all steps before it."""
 ACCEPTED = b"true"
+TIMEOUT = b"asyncio.timeout"
+"""The name of the step for a durable timeout, and the kind in its id."""
+WAKE = b"@wake"
+"""The sleep of a run that a full worker has suspended while it awaited something unknown."""
 EARLY_EVENTS = b"@early-events"
 """The waits that are stored after this step see the events since the run was created, each once."""
 

@@ -8,24 +8,25 @@ from tests.property.sagas.bank import Bank
 from tests.property.sagas.programs import FORMS, SECONDS, Program
 from tests.property.sagas.world import World, simulate
 
-_NAMES = {each.__name__: each for each in (Context, NonRetryableError, StepError, WaitTimeoutError)}
+NAMES = {each.__name__: each for each in (Context, NonRetryableError, StepError, WaitTimeoutError)}
+NAMES |= {"asyncio": asyncio, "note": lambda *_: None, "__name__": "shop"}
 
 
 class Trial:
     """`crashes` replaces the seed's own; see `World.crashes`."""
 
-    def __init__(self, seed, crashes=None):
+    def __init__(self, seed, crashes=None, program=Program):
         rng = self.rng = Random(seed)
         self.forms = rng.choice((FORMS, FORMS[:1], FORMS[:1], FORMS[1:2], FORMS[2:]))
-        self.source = Program(rng, self.forms, has_variants=seed % 4 == 1).source
+        self.source = program(rng, self.forms, has_variants=seed % 4 == 1).source
         self.bank, self.app = Bank(), App("shop", edition=2)
         self.limits = rng.choice(({}, {}, {}, {"deadline": rng.uniform(1, 5)}, {"timeout": 3}))
         if "timeout" in self.limits:  # It cancels async code, so nobody could wait for a request.
             self.source = self.source.replace("bank.request", "bank.transaction")
         options = {"attempts": 4, "backoff": 0.3, "lease": 6, "cached_runs": rng.choice((0, 10))}
-        names = {"asyncio": asyncio, "app": self.app, "bank": self.bank, "limits": self.limits}
+        names = {"app": self.app, "bank": self.bank, "limits": self.limits}
         jobs = {name: options[name] for name in ("attempts", "backoff", "lease")}
-        exec(self.source, {**_NAMES, **names, "options": options, "jobs": jobs, "__name__": "shop"})
+        exec(self.source, {**NAMES, **names, "options": options, "jobs": jobs})
         own = {rng.randrange(2, 40) for _ in range(rng.randrange(3))}
         self.crashes = own if crashes is None else crashes
         self.ends = []

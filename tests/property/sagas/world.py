@@ -4,6 +4,8 @@ import asyncio
 import logging
 from contextlib import ExitStack, suppress
 from contextvars import Context
+from functools import wraps
+from random import Random
 from types import SimpleNamespace
 from unittest.mock import patch
 
@@ -238,3 +240,16 @@ class _Worker(WorkerLoop):
         self._gateway.is_dead = True
         for task in (*self._keepers, *self._working):
             task.cancel()
+
+
+def simulated(test):
+    @wraps(test)
+    def run(**fixtures):
+        simulate(test(**fixtures), Random(0))
+
+    return run
+
+
+async def start(app, function, *, seconds=3):
+    world = World(Random(0), app, lambda: seconds)
+    return world, await world.start(function)

@@ -11,7 +11,7 @@ from flo.functions._runtime.task.journal import Journal, JournalStepEntry
 from flo.functions._store.step_fingerprints import StepFingerprint
 from flo.functions._store.step_ids import ACCEPTED, ARGUMENTS, COMPENSATE, DIFFERS, UNASKED
 from flo.functions._store.values import cut, text_of
-from flo.wire.messages.run import NewStep, RunHistoryEntry
+from flo.wire.messages.run import NewStep, RunHistoryEntry, Step
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import TEXT_BYTES_MAX, StepKind, StepStatus
 
@@ -54,6 +54,15 @@ class StepMatcher:
         if self._is_behind:
             self._is_behind = any(map(self._is_awaited, reversed(self._journal.stored.values())))
         return self._is_behind
+
+    def lags_behind(self, end: JournalStepEntry) -> bool:
+        """Whether the code has yet to ask for a step that had begun before this end."""
+        first = next(filter(self._is_awaited, self._journal.stored.values()), None)
+        if first is None or not (isinstance(first.step, Step) and isinstance(end.step, Step)):
+            return False
+        if end.step.kind == StepKind.VALUE:
+            return (first.number or 0) < (end.number or 0)
+        return first.step.began_ms < end.step.ended_ms
 
     def go_ahead(self) -> None:
         """The remaining steps are compared when the code asks for them."""

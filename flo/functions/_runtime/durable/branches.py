@@ -4,13 +4,22 @@ A step is found by branch, name and occurrence, so the timing of branches never 
 """
 
 import asyncio
-import inspect
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
 from contextvars import Context, ContextVar, copy_context
 from enum import IntEnum
 from functools import partial
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, cast
+from zlib import crc32
+
+from flo.functions._runtime.durable.asyncio_internals import (
+    awaited_by,
+    has_failed,
+    is_in_as_completed,
+    is_joining,
+    parts_of,
+)
+from flo.functions._runtime.durable.reachability import is_private
 
 if TYPE_CHECKING:
     from random import Random
@@ -18,10 +27,9 @@ if TYPE_CHECKING:
 
     from flo.exceptions import ValidationError
     from flo.functions._runtime.durable.effects import Effect
+    from flo.functions._runtime.durable.timers import Timeout
 
 _ID_BYTES_MAX = 200
-_MAKER_FRAMES = 8
-"""How far up the stack the code is that has asked for a task."""
 
 current: ContextVar["Branch | None"] = ContextVar("flo branch", default=None)
 """None outside of durable functions, and inside their steps."""
@@ -33,7 +41,7 @@ class BranchActivity(IntEnum):
     JOINED = 0
     """They wait for other branches."""
     FOREIGN = 1
-    """One waits for something unknown, such as a socket or a semaphore."""
+    """One waits for something unknown, such as a socket or an event."""
     THREAD = 2
     """One runs the code of a `def` function."""
     RUNNABLE = 3
@@ -68,12 +76,14 @@ class Branch:
         """In a rollback it has met a refusal, so no earlier task has run its further code."""
         self.late_calls = 0
         """Its calls of the context after the end of the task."""
+        self.timeouts: tuple[Timeout, ...] = parent.timeouts if parent else ()
+        """Those that it is within, or was made within."""
         self._counts: dict[bytes, int] = {}
 
     def drop_joined(self) -> None:
         """After the error of a task the code gets no results, unless a `gather` returns errors."""
-        awaited = getattr(self.task, "_fut_waiter", None)
-        if not hasattr(awaited, "_children") or getattr(awaited, "_exception", None):
+        awaited = awaited_by(self.task)
+        if parts_of(awaited) is None or has_failed(awaited):
             self.joined = []
 
     def next_id(self, name: bytes) -> bytes:
@@ -87,11 +97,12 @@ class Branch:
 class BranchTree:
     """The living branches of one replay. `on_end` is called when one has ended."""
 
-    def __init__(self, on_end: Callable[[], None]) -> None:
+    def __init__(self, run: bytes, on_end: Callable[[], None]) -> None:
+        self.run = run
         self._on_end: Callable[[], None] | None = on_end
         self.branches: dict[asyncio.Future[Any], Branch] = {}
         self.size = 0
-        """This counts a task that starts eagerly before `branches` has it."""
+        """This also counts timeouts, and a task that starts eagerly before `branches` has it."""
         self.loose: set[Branch] = set()
         """Those that are in no step or wait, and do not rest."""
         self._resting: set[Branch] = set()
@@ -105,6 +116,11 @@ class BranchTree:
         self.is_closed = False
         self.refuse: Callable[[ValidationError], None] | None = None
         """Of a strict run: ends it, from any thread."""
+        self.new_timeout: Callable[..., Timeout] | None = None
+        """Of a run whose timeouts are durable."""
+        self.timeouts: dict[Timeout, None] = {}
+        self.timers: dict[object, asyncio.Handle] = {}
+        """The other timers of the branches."""
 
     def plant(self, work: Coroutine[Any, Any, Any]) -> asyncio.Future[Any]:
         """Starts the root."""
@@ -124,7 +140,7 @@ class BranchTree:
         """Cancels the function's tasks, and returns them. One that has never used the context may
         belong to a library, so it is left to its maker."""
         self.is_closed = True
-        self._on_end = self.refuse = None
+        self._on_end = self.refuse = self.new_timeout = None
         tasks = [task for task, branch in self.branches.items() if branch.uses_context]
         for task in tasks:
             task.cancel()
@@ -133,7 +149,7 @@ class BranchTree:
     def ended(self, task: asyncio.Future[Any]) -> None:
         branch = self.branches.pop(task)
         branch.task = branch.effect = None
-        if (parent := branch.parent) and parent.joined and getattr(task, "_exception", None):
+        if (parent := branch.parent) and parent.joined and has_failed(task):
             task.get_loop().call_soon(parent.drop_joined)  # After the task's other callbacks.
         self.hold(branch)
         self.size -= 1
@@ -148,16 +164,37 @@ class BranchTree:
 
     def paths(self) -> dict[bytes, bool]:
         """Those of the living branches, and whether each waits for something unknown."""
-        return {
-            each.path: each in self._foreign or (each in self.loose and self._is_foreign(each))
-            for each in self.branches.values()
-        }
+        return {each.path: self._is_foreign(each) for each in self.branches.values()}
 
     def awaited(self) -> dict[asyncio.Future[Any], Any]:
         """The future that each living task waits for, or None."""
-        return {task: getattr(task, "_fut_waiter", None) for task in self.branches}
+        return {task: awaited_by(task) for task in self.branches}
+
+    def has_timers(self) -> bool:
+        """Also forgets the latest cancelled ones."""
+        while self.timers and next(reversed(self.timers.values())).cancelled():
+            self.timers.popitem()
+        return bool(self.timers)
+
+    def is_isolated(
+        self, branches: Iterable[Branch], holders: Iterable[object], opaque: tuple[type, ...]
+    ) -> bool:
+        unknown = list(filter(self._is_foreign, branches))
+        if any(it.in_thread or awaited_by(it.task) in (None, it.task) for it in unknown):
+            return False
+        targets = [id(awaited_by(each.task)) for each in unknown]
+        code = [each.get_coro() for each in self.branches if isinstance(each, asyncio.Task)]
+        owners = [*self.branches, *code, *self.timeouts, *holders]
+        return not targets or is_private(targets, owners, (Branch, BranchTree, *opaque))
+
+    def adopt_all(self) -> None:
+        """For an isolated run: nothing but `close` could end its tasks."""
+        for each in self.branches.values():
+            each.uses_context = True
 
     def _is_foreign(self, branch: Branch) -> bool:
+        if branch not in self.loose:
+            return branch in self._foreign
         return self._activity_of(branch) is not BranchActivity.JOINED
 
     def activity(self) -> BranchActivity:
@@ -170,16 +207,14 @@ class BranchTree:
         return max([least, *map(self._activity_of, list(self.loose))])
 
     def _activity_of(self, branch: Branch) -> BranchActivity:
-        # asyncio has no public way to ask what a task waits for. Without this attribute, runs with
-        # several branches stay awake.
-        awaited: Any = getattr(branch.task, "_fut_waiter", branch.task)
+        awaited = awaited_by(branch.task)
         if awaited is None or awaited.done():
             return BranchActivity.RUNNABLE
         if branch.in_thread:
             return BranchActivity.THREAD
-        joins = awaited is not branch.task and (self._is_own(awaited) or _is_joining(branch.task))
+        joins = awaited is not branch.task and (self._is_own(awaited) or is_joining(branch.task))
         # A gather becomes a join when its foreign parts are done.
-        if self.has_forked and (joins or not hasattr(awaited, "_children")):
+        if self.has_forked and (joins or parts_of(awaited) is None):
             self.loose.remove(branch)
             self._resting.add(branch)
             if not joins:
@@ -198,35 +233,21 @@ class BranchTree:
             self.loose.add(branch)
 
     def _is_own(self, future: asyncio.Future[Any]) -> bool:
-        gathered = getattr(future, "_children", None)
+        gathered = parts_of(future)
         if gathered is None:
             return future.done() or future in self.branches
         return all(map(self._is_own, gathered))
 
 
-def _is_joining(task: object) -> bool:
-    """Whether a task is in `wait` or `as_completed`, or at the end of a task group."""
-    inner: object = cast("asyncio.Task[Any]", task).get_coro()
-    while (frame := getattr(inner, "cr_frame", None)) is not None:
-        module = frame.f_globals.get("__name__")
-        if module == "asyncio.taskgroups":
-            return True
-        inner = cast(Any, inner).cr_await
-        if module == "asyncio.tasks" and frame.f_code.co_name in ("_wait", "_wait_for_one"):
-            return True
-    return False
+class _BranchTask(asyncio.Task[Any]):
+    """Its hash comes from its path, so a set of tasks has the same order in each replay."""
 
+    def __init__(self, branch: Branch, work: Coroutine[Any, Any, Any], **options: Any) -> None:
+        self._hash = crc32(branch.tree.run + branch.path)
+        super().__init__(work, **options)
 
-def _is_in_as_completed() -> bool:
-    """That function makes tasks in the order of a set, which depends on addresses in memory."""
-    frame = inspect.currentframe()
-    for _ in range(_MAKER_FRAMES):
-        if frame is None:
-            break
-        if frame.f_code.co_qualname.startswith(("as_completed", "_AsCompletedIterator")):
-            return frame.f_globals.get("__name__") == "asyncio.tasks"
-        frame = frame.f_back
-    return False
+    def __hash__(self) -> int:
+        return self._hash
 
 
 class _BranchTaskFactory:
@@ -246,7 +267,7 @@ class _BranchTaskFactory:
         parent.tree.has_forked = True
         path = parent.next_id(getattr(work, "__name__", "task").encode() + b"()") + b"/"
         branch = Branch(parent.tree, path, parent)
-        branch.is_shuffled = parent.is_shuffled or _is_in_as_completed()
+        branch.is_shuffled = parent.is_shuffled or is_in_as_completed()
         return self.grow(branch, loop, work, options)
 
     def grow(
@@ -282,4 +303,6 @@ class _BranchTaskFactory:
 def _new_task(
     loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Any], **options: object
 ) -> asyncio.Future[Any]:
+    if (branch := current.get()) is not None and branch.path and not branch.tree.is_closed:
+        return _BranchTask(branch, work, loop=loop, **options)
     return asyncio.Task(work, loop=loop, **cast(Any, options))

@@ -7,6 +7,7 @@ from inspect import CO_COROUTINE
 from itertools import pairwise
 from types import CodeType, FrameType
 
+from flo.functions._runtime.durable.asyncio_internals import frames_of
 from flo.functions._runtime.durable.branches import Branch
 
 _WORK = {"step", "call", "map", "sleep", "sleep_until", "receive", "wait_for", "wait_for_event"}
@@ -64,14 +65,6 @@ def _receivers(code: CodeType) -> list[tuple[str, bool]]:
             has_options = before.opname.startswith("CALL") and "options" in code.co_names
             found.append((name, is_attribute or has_options))
     return found
-
-
-def frames_of(task: object) -> Iterator[FrameType]:
-    """Of a suspended task, from the outside in."""
-    inner: object = getattr(task, "get_coro", lambda: None)()
-    while isinstance(frame := getattr(inner, "cr_frame", None), FrameType):
-        yield frame
-        inner = getattr(inner, "cr_await", None)
 
 
 def _callers(branch: Branch | None, frame: FrameType | None) -> Iterator[tuple[Branch, FrameType]]:

@@ -3,8 +3,9 @@ steps, and notices when it can only wait."""
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from contextlib import suppress
+from contextvars import Context
 from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -12,7 +13,7 @@ from flo.exceptions import ValidationError
 from flo.functions._editions import WorkerPolicy
 from flo.functions._runtime.determinism.matching import ReplayMismatch, StepMatcher
 from flo.functions._runtime.determinism.progress import path_of
-from flo.functions._runtime.durable import operator_waits
+from flo.functions._runtime.durable import operator_waits, timers
 from flo.functions._runtime.durable.branches import Branch, BranchActivity, BranchTree, current
 from flo.functions._runtime.durable.refusals import reject
 from flo.functions._runtime.task.journal import (
@@ -22,8 +23,9 @@ from flo.functions._runtime.task.journal import (
     TaskOutcome,
     blocked,
 )
+from flo.functions._runtime.user_code.scope import TaskScope
 from flo.functions._runtime.worker.host import ConcurrencySlot, WorkerRuntime
-from flo.functions._store.gateway import BLOCK_MS
+from flo.functions._store.gateway import BLOCK_MS, Gateway
 from flo.functions._store.step_fingerprints import StepFingerprint
 from flo.functions._store.step_ids import UNDO
 from flo.functions._store.values import describe
@@ -33,7 +35,14 @@ from flo.functions.upcasters import Upcasters
 from flo.wire.messages.run import NewStep, RunDetails, Step, Task
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.run_sagas import WIND_DOWN_STEPS
-from flo.wire.run_terms import LARGE_STEPS_MAX, STEPS_MAX, NextRunAction, StepKind, StepStatus
+from flo.wire.run_terms import (
+    LARGE_STEPS_MAX,
+    STEPS_MAX,
+    WAITS_MAX,
+    NextRunAction,
+    StepKind,
+    StepStatus,
+)
 
 if TYPE_CHECKING:
     from types import FrameType
@@ -87,6 +96,16 @@ class _ParkedBranch:
             self.future.set_result(turn)
 
 
+class _ParkedTimeout(_ParkedBranch):
+    __slots__ = ("expire",)
+    expire: Callable[[], None] | None
+    """None once it is cancelled."""
+
+    def resume(self, turn: int) -> None:
+        if self.expire is not None:
+            self.expire()
+
+
 def _turn_of(entries: Sequence[JournalStepEntry], need: int) -> int:
     """The turn with which such a wait is over; 0 if it is not."""
     if len(entries) == 1:
@@ -105,6 +124,7 @@ class Replay:
     __slots__ = (
         "__weakref__",
         "_alarm",
+        "_awake_s",
         "_beginning",
         "_doubts",
         "_ending",
@@ -112,6 +132,8 @@ class Replay:
         "_has_retried",
         "_held_up_s",
         "_is_paused",
+        "_judge_at_s",
+        "_lagging_s",
         "_loop",
         "_must_ask",
         "_must_sync",
@@ -122,14 +144,17 @@ class Replay:
         "_resting",
         "_slot",
         "_timer",
+        "_unknown_s",
         "_waiting",
         "_watch",
         "cancelled",
         "encode_input",
         "failure",
         "followers",
+        "has_due_timeouts",
         "has_received",
         "has_searched",
+        "has_timed_out",
         "host",
         "is_cacheable",
         "is_sealed",
@@ -170,7 +195,7 @@ class Replay:
         self.verify_input: Callable[[object, bytes], None] | None = None
         self.trigger: TriggeringEvent | None = None
         self.upcasters = _NO_UPCASTERS
-        self.tree = BranchTree(self.wake)
+        self.tree = BranchTree(task.run, self.wake)
         self.running = 0
         """Steps whose code runs."""
         self.unstored_s = 0.0
@@ -198,6 +223,9 @@ class Replay:
         self.refusal: ValidationError | None = None
         """Why a strict run fails without a rollback."""
         self.has_received = False
+        self.has_due_timeouts = False
+        self.has_timed_out = False
+        """A durable timeout has expired, and the code has not used the context since."""
         self.is_cacheable = False
         """If the run can only wait, `drive` may leave its code alive."""
         self._resting: dict[asyncio.Future[Any], Any] | None = None
@@ -225,6 +253,12 @@ class Replay:
         self._needs_next_task = False
         """A step waits for the throttle, so the task ends when the running steps have ended."""
         self._held_up_s: float | None = None
+        self._lagging_s: float | None = None
+        """Since when the stored end of a timeout waits for a slow branch."""
+        self._awake_s: float | None = None
+        """Since when the run waits without its slot."""
+        self._unknown_s = self._judge_at_s = 0.0
+        """When `_judge` has first found a branch that can be woken from outside; its next time."""
         self._doubts: list[tuple[JournalStepEntry, str]] = []
 
     # --- for branches ---
@@ -236,7 +270,9 @@ class Replay:
                 "ctx is used inside a step, or outside of its function: a replay would skip this"
                 " call. Let the step return a value, and use ctx after it"
             )
-        branch.uses_context = True
+        branch.uses_context, self.has_timed_out = True, False
+        for timeout in branch.timeouts:
+            timeout.is_around_work = True
         return branch
 
     def named_branch(self) -> Branch:
@@ -394,6 +430,31 @@ class Replay:
             self.abandon(entries)
             raise
 
+    def call_at_end(
+        self, entry: JournalStepEntry, expire: Callable[[], None]
+    ) -> Callable[[], None]:
+        """Shows the end of a timeout in its turn. Returns what cancels that."""
+        parked = _ParkedTimeout(Branch(self.tree, b""), (entry,))
+        parked.expire = expire
+        if entry.turn:
+            heappush(self._ready, (entry.turn, id(parked), parked))
+        else:
+            self._waiting.add(parked)
+        self.wake()
+
+        def cancel() -> None:
+            parked.expire = None
+            self._waiting.discard(parked)
+            self.abandon(parked.entries)
+
+        return cancel
+
+    @property
+    def open_waits(self) -> int:
+        return sum(
+            it.step.status == StepStatus.OPEN for each in self._waiting for it in each.entries
+        )
+
     def abandon(self, entries: Sequence[JournalStepEntry]) -> None:
         if not self.tree.is_closed:
             for entry in entries:
@@ -521,6 +582,7 @@ class Replay:
         """Runs `root`, which calls `end`, until the task is over; after `resume` the code that is
         there. Raises what checkpoints raise."""
         if root is not None:
+            timers.install(self._loop)
             self.tree.plant(root)
         if self.journal.is_guarded:
             self._heed_stop()
@@ -529,7 +591,9 @@ class Replay:
             while self._ending is None:
                 activity = await self._calm()
                 if not self.tree.is_closed:
-                    await self._act(activity)
+                    await self._act(
+                        self._judge() if activity is BranchActivity.FOREIGN else activity
+                    )
             if self._finishes_steps:
                 await self._await_steps()
             return self._ending
@@ -540,6 +604,10 @@ class Replay:
                 self._timer.cancel()
             if self._alarm is not None:
                 self._alarm.cancel()
+            if self._awake_s is not None:
+                self._end_awake()
+            if self.has_due_timeouts:
+                timers.expire_due(self)
             self._end_watch()
 
     async def _await_steps(self) -> None:
@@ -583,6 +651,7 @@ class Replay:
         self._resting = self._ending = self._timer = self._alarm = None
         self._must_sync, self.tree.is_closed = must_read, False
         self.unstored_s, self._has_retried = 0.0, False
+        self._unknown_s = self._judge_at_s = 0.0
         self._note_turns()
 
     def _suspend(self) -> None:
@@ -609,11 +678,47 @@ class Replay:
             await asyncio.sleep(0)
         return BranchActivity.FOREIGN
 
+    def _judge(self) -> BranchActivity:
+        """Finds out whether the branches only wait for each other, if that decides what comes next.
+        The search is costly, so the pauses between those that fail double."""
+        tree, now_s = self.tree, self._loop.time()
+        is_held = self.failure or self.matcher.is_behind
+        is_waiting = (self._waiting or tree.timeouts) and not (self._beginning or self._must_sync)
+        is_due = now_s >= self._judge_at_s and not (self._ready or self.running)
+        if not (is_due and (is_held or is_waiting)) or tree.has_timers():
+            return BranchActivity.FOREIGN
+        if self.is_isolated(tree.branches.values()):
+            tree.adopt_all()
+            return BranchActivity.JOINED
+        self._unknown_s = self._unknown_s or now_s
+        self._judge_at_s = 2 * now_s - self._unknown_s + CHECKPOINT_S
+        return BranchActivity.FOREIGN
+
+    def is_isolated(self, branches: Iterable[Branch]) -> bool:
+        """Whether only the run itself can wake these branches, timers aside."""
+        self.searched_frame = None
+        holders = self.matcher.forms, self.undos, *self.journal.effects.values()
+        of_worker = Replay, Journal, TaskScope, WorkerRuntime, Gateway
+        return self.tree.is_isolated(branches, holders, of_worker)
+
+    def _is_timeout_early(self) -> bool:
+        """Whether the next stored end would interrupt a branch that had come further by then."""
+        *_, parked = self._ready[0]
+        if not (isinstance(parked, _ParkedTimeout) and self.matcher.lags_behind(*parked.entries)):
+            return False
+        self._lagging_s = self._lagging_s or self._loop.time()
+        return self._loop.time() - self._lagging_s < _CATCH_UP_IDLE_S
+
     async def _act(self, activity: BranchActivity) -> None:
         """Does the most urgent thing, or waits for news."""
         is_idle = not self.running and activity is not BranchActivity.THREAD
         may_begin = self._beginning and not self._is_leaving and not self.failure
-        if self.matcher.is_behind:
+        is_early = activity is BranchActivity.FOREIGN and self._ready and self._is_timeout_early()
+        if self.has_due_timeouts and (is_early or not self._ready):
+            timers.expire_due(self)
+        elif is_early:
+            await self._listen_briefly()
+        elif self.matcher.is_behind:
             await self._catch_up(activity)
         elif may_begin and not self._ready and self.journal.needs_guard:
             self._must_ask = True
@@ -628,19 +733,44 @@ class Replay:
             await self._serve_readers()
         elif self.failure and is_idle:
             await self._wind_down(self.failure, activity)
-        elif not is_idle or not (self._waiting or self._beginning):
+        elif is_idle:
+            await self._rest(activity)
+        else:
             await self._listen()
-        elif self._wait_for_operator():
+
+    async def _rest(self, activity: BranchActivity) -> None:
+        """For a run that has nothing to do."""
+        is_joined = activity is BranchActivity.JOINED
+        if self.tree.timeouts and (is_joined or self._is_leaving):
+            timers.store_open(self, is_suspending=is_joined)
+        if self.tree.is_closed or self._wait_for_operator():
             return
-        elif activity is BranchActivity.JOINED and not (self._beginning or self._is_paused):
+        if not (self._waiting or self._beginning):
+            await self._listen()
+        elif is_joined and not (self._beginning or self._is_paused):
             self._suspend()
         elif self._is_leaving:
             self.end(TaskOutcome(NextRunAction.RELEASE))
-        else:
-            # The run cannot sleep, but the children that it waits for may need its concurrency
-            # slot.
-            self._slot.leave()
+        elif self._may_stay_awake():
+            self._slot.leave()  # The children that it waits for may need it.
             await self._listen()
+        else:
+            self.journal.wake_later()
+            self.end(TaskOutcome(NextRunAction.WAIT, amount=self._least()))
+
+    def _may_stay_awake(self) -> bool:
+        """On a full worker, only until the next look."""
+        now_s = self._loop.time()
+        if self._awake_s is None:
+            self._awake_s = now_s
+            self.host.awake.add(self.task.run, now_s)
+        if self.task.run in self.host.awake or now_s - self._awake_s < _LOOK_S:
+            return True
+        return self.open_waits >= WAITS_MAX or self.journal.count >= self.journal.steps_max
+
+    def _end_awake(self) -> None:
+        self._awake_s = None
+        self.host.awake.discard(self.task.run)
 
     async def _serve_readers(self) -> None:
         """Late writes give the run back, unless a step is running."""
@@ -682,7 +812,10 @@ class Replay:
             is_overdue = now_s - self._held_up_s >= (CATCH_UP_S if has_work else _CATCH_UP_IDLE_S)
         if activity is BranchActivity.JOINED or is_overdue:
             self.block_if_behind()
-            return
+        else:
+            await self._listen_briefly()
+
+    async def _listen_briefly(self) -> None:
         self._news = self._loop.create_future()
         await asyncio.wait([self._news], timeout=CHECKPOINT_S)
 
@@ -701,9 +834,11 @@ class Replay:
 
     async def _resume(self) -> None:
         if not self._slot.is_taken:
+            self._end_awake()
             await self._slot.take()
         elif self._ready:
             turn, _, parked = heappop(self._ready)
+            self._lagging_s = None
             parked.resume(turn)
         else:
             beginning, self._beginning = self._beginning, []
@@ -718,10 +853,10 @@ class Replay:
 
     async def _listen(self) -> None:
         self._news = self._loop.create_future()
-        if not self._waiting:
+        if not (self._waiting or self.tree.timeouts):
             await self._news
             return
-        if self._watch is None:
+        if self._waiting and self._watch is None:
             self._sync_soon()
         look = self._loop.call_later(_LOOK_S, self.wake)
         try:
@@ -731,7 +866,7 @@ class Replay:
 
     def _sync_soon(self) -> None:
         if self._timer is None:
-            self._timer = self._loop.call_later(CHECKPOINT_S, self._sync_now)
+            self._timer = self._loop.call_later(CHECKPOINT_S, self._sync_now, context=Context())
 
     def _sync_now(self) -> None:
         self._must_sync = True
@@ -739,6 +874,8 @@ class Replay:
 
     async def _sync(self) -> None:
         """Makes a checkpoint, and learns which waits have ended."""
+        if self.tree.timeouts and self.open_waits:
+            timers.store_open(self, is_suspending=False)
         self._must_ask |= self.journal.must_store
         if self._is_paused or (self.running and (self.journal.has_news or self._must_ask)):
             # A report would end the task of a paused run in the middle of a step.

@@ -6,8 +6,9 @@ from inspect import CO_COROUTINE
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from flo.functions._runtime.durable import refusals, steps
+from flo.functions._runtime.durable.asyncio_internals import frames_of
 from flo.functions._runtime.durable.effects import Effect
-from flo.functions._runtime.durable.lookahead import asks_context, frames_of
+from flo.functions._runtime.durable.lookahead import asks_context
 from flo.functions._runtime.durable.replay import Replay
 from flo.functions._runtime.task.journal import (
     Journal,

@@ -15,6 +15,7 @@ from types import CoroutineType, FrameType
 from typing import Any, TypeAlias, cast
 
 from flo._util.process_tree import age_s
+from flo.functions._runtime.durable.asyncio_internals import awaited_by, parts_of
 
 Pending: TypeAlias = asyncio.Future[Any]
 """Done when a piece of a program's code has returned."""
@@ -71,9 +72,9 @@ def _reachable(work: Iterable[object]) -> Iterator[object]:
         if issubclass(kind, asyncio.subprocess.Process | subprocess.Popen):
             yield value
         elif issubclass(kind, asyncio.Future | asyncio.TaskGroup):
-            left += (*getattr(value, "_children", ()), *getattr(value, "_tasks", ()))
+            left += parts_of(value) or ()
             if isinstance(value, asyncio.Task):
-                left += (value.get_coro(), getattr(value, "_fut_waiter", None))
+                left += (value.get_coro(), awaited_by(value))
         elif kind is CoroutineType:
             left += _inside(cast("CoroutineType[Any, Any, Any]", value))
 

@@ -25,7 +25,7 @@ from flo.exceptions import (
 from flo.functions import blocking
 from flo.functions._history.calls import read_notes
 from flo.functions._runtime.determinism.progress import is_work, without_wind_down
-from flo.functions._runtime.durable import operator_waits, refusals, rollback, saga
+from flo.functions._runtime.durable import operator_waits, refusals, rollback, saga, timers
 from flo.functions._runtime.durable.probe import Probe
 from flo.functions._runtime.durable.replay import Replay
 from flo.functions._runtime.durable.steps import StepOptions, is_permanent
@@ -432,7 +432,9 @@ class FunctionRunAttempt:
             return ending
 
     def _ending_after(self, error: BaseException) -> TaskOutcome:
-        if is_permanent(error):
+        # Each replay would meet a durable timeout again.
+        has_timed_out = self._replay is not None and self._replay.has_timed_out
+        if is_permanent(error) or (has_timed_out and isinstance(error, TimeoutError)):
             return TaskOutcome(NextRunAction.FAIL, describe(error))
         asked_ms = retry_delay_ms(error, self._host.gateway.now_ms())
         return TaskOutcome(NextRunAction.AGAIN, describe(error), asked_ms)
@@ -547,10 +549,17 @@ class FunctionRunAttempt:
                 TaskOutcome(NextRunAction.FAIL, journal.rollback),
                 True,
             )
+        self._set_timeouts(replay)
         if journal.is_strict:
             replay.verify_input = partial(verify_input, self._function)
             replay.tree.refuse = partial(refusals.reject_soon, replay, asyncio.get_running_loop())
         return await self._drive_code(replay, is_resumed=False)
+
+    def _set_timeouts(self, replay: Replay) -> None:
+        if replay.policy.has_durable_timeouts and not self.task.step_count:
+            self._journal.marks.make_timeouts_durable()
+        if self._journal.marks.has_durable_timeouts:
+            replay.tree.new_timeout = partial(timers.Timeout, replay, self._function._code)
 
     async def _drive_code(self, replay: Replay, *, is_resumed: bool) -> TaskOutcome:
         journal = self._journal
@@ -629,6 +638,7 @@ class FunctionRunAttempt:
         probe.encode_input, probe.trigger = replay.encode_input, replay.trigger
         probe.upcasters = replay.upcasters
         probe.prepare(results)
+        self._set_timeouts(probe)
         try:
             await other._replay_code(probe, is_resumed=False)
         finally:

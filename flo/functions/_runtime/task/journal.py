@@ -37,6 +37,7 @@ from flo.functions._store.step_ids import (
     ROLLED_BACK,
     UNASKED,
     UNDO,
+    WAKE,
 )
 from flo.functions._store.values import cut
 from flo.functions.outbox import ROOM_BYTES, UnsentMessage, unsent_of
@@ -70,6 +71,7 @@ LONG_MAP_STEPS = STEPS_MAX - 1
 """Shorter maps have always run their `finally` blocks at each suspension."""
 _NEAR_STEPS = 16
 """A read for ended waits begins among so many of the latest steps, if that is enough."""
+_WAKE_MS, _WAKE_MS_MAX = 5000, 86_400_000
 _ON_THE_WAY_MS = 3_600_000
 """An event that an earlier task has posted before this time is taken to have arrived."""
 
@@ -155,6 +157,7 @@ class Journal:
         "_turn",
         "_unsent",
         "_unsettled",
+        "_wake",
         "deadline_s",
         "early_from",
         "effects",
@@ -274,6 +277,7 @@ class Journal:
         """The number of the step `EARLY_EVENTS`."""
         self._early: EarlyEvents | None = None
         self._defaults: StoredDefaults | None = None
+        self._wake: JournalStepEntry | None = None
         self._policy = policy
         self._priority: int | None = None
         self.progress: Progress | None = None
@@ -406,6 +410,7 @@ class Journal:
                 entry.turn = step.order
             else:
                 self._unsettled[number] = entry
+        self._wake = self.stored.pop(WAKE, None)
         self.given_up = [
             range(int(step_id.removeprefix(UNASKED)), end)
             for step_id, (end, output) in self.mismatches.items()
@@ -492,6 +497,15 @@ class Journal:
             self.early_from = self.count
             step = wire.NewStep(EARLY_EVENTS, b"early events", StepKind.VALUE.value, _DONE)
             self.give_turn(self.add(step))
+
+    def wake_later(self) -> None:
+        """Adds a sleep of the worker's own. It doubles while nothing else happens in the run."""
+        last, ms = self._wake, _WAKE_MS
+        if last is not None:
+            self.abandon(last)
+            if last.turn == self._turn and isinstance(last.step, wire.Step):
+                ms = max(ms, min(2 * (last.step.ended_ms - last.step.began_ms), _WAKE_MS_MAX))
+        self.add(wire.NewStep(WAKE, b"worker is full", StepKind.SLEEP.value, _OPEN, ms=ms))
 
     def give_turn(self, entry: JournalStepEntry) -> None:
         self._turn += 1
@@ -760,7 +774,8 @@ class Journal:
                     self.undelivered.append(self._numbered)
             entry.number, entry.unsent = self._numbered, None
             self._numbered += 1
-            if mark := self.new_marks.pop(step.id, PLAIN if step.kind in _WAITS else None):
+            is_plain = step.kind in _WAITS and step.id != WAKE
+            if mark := self.new_marks.pop(step.id, PLAIN if is_plain else None):
                 self.marks.put(entry.number, mark)
                 room -= len(mark.code)
             if not entry.turn:

@@ -21,6 +21,7 @@ from flo.functions._store.event_records import Event, encode_event, fits, value_
 from flo.functions._store.events import EventLog, Triggers
 from flo.functions._store.gateway import Gateway, Target
 from flo.functions._store.step_fingerprints import PAGE_NOTE
+from flo.functions._store.step_ids import TIMEOUT
 from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.app import App, Function
 from flo.wire.messages import run as wire
@@ -319,6 +320,9 @@ class InMemoryGateway(Gateway):
                 run.failures = run.blocks = 0
             if new.status != StepStatus.OPEN:
                 run.end_step(run.open[-1], new.status, new.output)
+            elif new.name == TIMEOUT and new.ms:  # Real time counts too, as a step may hang.
+                loop = asyncio.get_running_loop()
+                loop.call_later(new.ms / 1000, self._expire, run, run.steps[-1])
         called = {each.child for each in body.steps}
         for post in body.posts:
             if isinstance(post, wire.RunStart) and post.run in called:
@@ -331,6 +335,10 @@ class InMemoryGateway(Gateway):
                 self._runs[post.run].messages[post.name].append(post.data)
         self._go_on(run, body)
         return wire.RunReportResult(run.state)
+
+    def _expire(self, run: InMemoryRun, timeout: wire.Step) -> None:
+        if timeout in run.steps:
+            self._now_ms = max(self._now_ms, timeout.ended_ms)
 
     def _go_on(self, run: InMemoryRun, report: wire.RunTaskReport) -> None:
         settings = run.function._settings

@@ -14,6 +14,7 @@ from flo.functions._runtime.interruption.time_limits import current_limit
 from flo.functions._runtime.interruption.timed_out import TimedOutCalls
 from flo.functions._runtime.user_code.middleware import with_middleware
 from flo.functions._runtime.user_code.scope import NOT_ENTERED, running
+from flo.functions._runtime.worker.awake_runs import AwakeRuns
 from flo.functions._runtime.worker.blocked import BlockedRuns
 from flo.functions._runtime.worker.run_cache import RunCache
 from flo.functions._runtime.worker.stalls import StallDetector
@@ -45,6 +46,7 @@ class WorkerRuntime:
         self.slots = ConcurrencyLimiter(concurrency)
         self.claimed = 0
         """Tasks that have a concurrency slot or wait for one."""
+        self.awake = AwakeRuns()
         self.blocks = BlockedRuns()
         self.unread_checks = UnreadMessageChecks()
         self.freed = asyncio.Event()

@@ -29,6 +29,7 @@ _PATIENCE_S = 0.25
 """Takes of several partitions may bring more than there are concurrency slots. The rest goes back
 then."""
 _SUSPECTS_EVERY_S = 1.0
+_SUSPECT_POLL_S = 0.02
 _LISTED_WITHIN_S = 10.0
 """A worker enters the list of workers when its functions and triggers are defined, or after this
 time, if a partition does not answer."""
@@ -36,7 +37,7 @@ _UNLISTED_S = 1.0
 """How long its takes wait for that."""
 _HUNG_POLL_S = 0.25
 _SEATLESS_MAX = 1000
-"""Tasks that report, or wait without being able to sleep."""
+"""Tasks that report, or clean up."""
 
 _logger = logging.getLogger("flo.worker")
 _serving: ContextVar["WorkerLoop | None"] = ContextVar("flo crew", default=None)
@@ -193,7 +194,8 @@ class WorkerLoop:
     async def _room(self) -> int:
         host = self._host
         while True:
-            room = host.concurrency - max(host.claimed, len(self._working) - _SEATLESS_MAX)
+            busy = len(self._working) - len(host.awake)
+            room = host.concurrency - max(host.claimed, busy - _SEATLESS_MAX)
             if room > 0:
                 return min(room, TAKE_MAX)
             host.freed.clear()
@@ -218,7 +220,13 @@ class WorkerLoop:
                         found = await self._gateway.ask(body, take.slot, 1)
                         if not found.tasks:
                             break
-                        await asyncio.wait([self._begin(take.slot, found.tasks[0], None)])
+                        await self._serve_suspect(take.slot, found.tasks[0])
+
+    async def _serve_suspect(self, partition: int, task: Task) -> None:
+        """Returns when its task has ended, or only waits."""
+        working = self._begin(partition, task, None)
+        while not (working.done() or task.run in self._host.awake):
+            await asyncio.wait([working], timeout=_SUSPECT_POLL_S)
 
     def _begin(self, partition: int, task: Task, batch: TaskBatch | None) -> asyncio.Task[None]:
         """A task without a batch waits for its concurrency slot however long."""
