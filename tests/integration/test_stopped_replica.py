@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from cluster.levels import COPIED_ENTRIES
 from cluster.partition.status import ReplicaStatus, StopCause
 from cluster.primitives.table import RULES
 from flo import FloClient
@@ -54,16 +55,20 @@ async def test_all_replicas_stop_and_continue_after_a_restart(tmp_path, monkeypa
 
 
 @pytest.mark.nightly
-async def test_a_replica_with_too_many_entries_is_replaced(tmp_path, caplog):
+@pytest.mark.parametrize("level", [COPIED_ENTRIES - 1, COPIED_ENTRIES])
+async def test_more_entries_than_a_batch_are_moved_or_the_replica_replaced(tmp_path, caplog, level):
     async with nodes_here(tmp_path) as nodes, FloClient(nodes.endpoints) as client:
         stopped, log = nodes.running[3].partitions[1], nodes.running[3]._data.wal.group(1)
         checkpointing = nodes.running[3]._parts.checkpointing
+        nodes.running[3]._parts._stopped_logs._level = lambda: level
         least = LOG_BYTES_MAX / 4 / len(VALUE)
         # A checkpoint that is being written would make the entries few again.
         while log.last_index - (checkpointing.index_of(1) or 0) < least or checkpointing.is_busy:
             await client.kv.put(KEYS[1], VALUE)
         stopped.transition(ReplicaStatus.FAILED, StopCause("KeyError: 'a bug'"))
         await overwrite(client, KEYS[0], 3 * LOG_BYTES_MAX)
-        await all_level(nodes)
-        assert "partition 1: replacing the stopped replica by a copy" in caplog.text
+        if level < COPIED_ENTRIES:
+            await all_level(nodes)
         await eventually("the log is short", nodes.log_is_bounded)
+        is_replaced = "partition 1: replacing the stopped replica by a copy" in caplog.text
+        assert is_replaced == (level < COPIED_ENTRIES)

@@ -229,7 +229,7 @@ async def test_more_timeouts_than_open_waits_do_not_fail_a_run(app):
         return len(await asyncio.gather(*waits))
 
     record = await asyncio.to_thread(flo.testing.record, many)
-    assert record.result == 600
+    assert record.output == 600
     assert 600 < len(record.steps) <= 1000
 
 
