@@ -78,6 +78,7 @@ _CHANGES_OF_21 = [
     "a node can move any number of entries to the end of its log",
     "a lease that ends through a freeze or a first crash of the engine costs no attempt",
     "a rollback has an outcome, and can be continued",
+    "a run can publish output",
     "a run learns whether its outbox writes were applied",
     "a commit can have conditions beside the versions of keys",
     "a commit can acknowledge messages and records",
@@ -349,6 +350,9 @@ EXCUSED_LEASES: Final = 21
 
 COMMIT_CONDITIONS: Final = 21
 """From this level on a commit can have conditions beside the versions of keys."""
+
+RUN_OUTPUT: Final = 21
+"""From this level on a run can have a stream of output."""
 
 ROLLBACK_OUTCOMES: Final = 21
 """From this level on a rollback has an outcome, outlasts a second cancel, and can be continued."""

@@ -57,7 +57,7 @@ _EXPORTS = {
     "flo.functions.entities": "EntityOperations",
     "flo.functions.entity_types": "Appended EntityInfo EntitySnapshot",
     "flo.functions.event_types": "Event",
-    "flo.functions.job_types": "Failure Progress",
+    "flo.functions.job_types": "Failure OutputChunk Progress",
     "flo.functions.outbox": "Outbox",
     "flo.functions.projection": "Projection",
     "flo.functions.projection_types": "ProjectionInfo",
@@ -210,7 +210,7 @@ if TYPE_CHECKING:
     from flo.functions.entities import EntityOperations
     from flo.functions.entity_types import Appended, EntityInfo, EntitySnapshot
     from flo.functions.event_types import Event
-    from flo.functions.job_types import Failure, Progress
+    from flo.functions.job_types import Failure, OutputChunk, Progress
     from flo.functions.outbox import Outbox
     from flo.functions.projection import Projection
     from flo.functions.projection_types import ProjectionInfo
@@ -479,6 +479,7 @@ __all__ = [
     "NotFoundError",
     "OpCode",
     "Outbox",
+    "OutputChunk",
     "OverloadedError",
     "Payload",
     "PayloadTooLargeError",

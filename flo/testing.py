@@ -17,6 +17,7 @@ from flo.functions._sourcing.log import public
 from flo.functions._store import event_records
 from flo.functions._store.event_records import data_of
 from flo.functions._store.gateway import verify_input
+from flo.functions._store.output import decode_chunk
 from flo.functions._store.step_ids import UNDO
 from flo.functions._store.tags import tags_of, with_tags
 from flo.functions._store.values import UNKNOWN, text_of
@@ -177,10 +178,11 @@ def record(
     async def play() -> Record:
         await in_memory.play(main)
         done = [_recorded(step) for step in main.steps if step.kind not in _UNLISTED]
+        chunks = [decode_chunk(f"0-{at}", each) for at, each in enumerate(main.chunks, 1)]
         if main.state is not RunState.COMPLETED:
-            return Record("failed", None, text_of(main.output), done)
+            return Record("failed", None, text_of(main.output), done, chunks)
         output = function._result.decode(main.output, "the result of the run")
-        return Record("completed", output, None, done)
+        return Record("completed", output, None, done, chunks)
 
     return play() if _is_in_loop() else asyncio.run(play())
 

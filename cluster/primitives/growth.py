@@ -74,6 +74,7 @@ _NONE: Final = (
 BY_CODE: Final[dict[object, int]] = {
     **dict.fromkeys(_DATA, DATA),
     **dict.fromkeys(_WORK, WORK),
+    run_ops.PUBLISH: WORK,
     **dict.fromkeys(_NONE, NONE),
 }
 

@@ -198,6 +198,31 @@ class CurrentRun:
         if writer is not None and not self.is_replaying:
             writer.set(data)
 
+    def publish(self, value: object) -> None:
+        """Adds a value to the run's output, which clients follow with `run.output()`.
+
+        Returns at once, in any thread. Values are stored in order, before the result of the step
+        or job. One that exceeds a limit becomes a `truncated` chunk, and a warning in the log.
+
+        Args:
+            value: A token, or any other value that can be stored as JSON.
+
+        Raises:
+            ValidationError: The value is no JSON, or a durable function calls this outside a step.
+
+        Example:
+            @App(edition=2).function
+            def answer(question: str) -> None:
+                for token in ("Hello", ", Ada"):
+                    current_run().publish(token)
+        """
+        if (source := self._running.output) is None:
+            raise ValidationError(
+                "a durable function cannot publish outside a step, because each replay would "
+                "repeat it: call current_run().publish(value) inside a step"
+            )
+        source.publish(self._scope, self.step, value)
+
 
 class _RunLogger(_Adapter):
     def __init__(self, run: CurrentRun) -> None:

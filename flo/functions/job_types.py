@@ -27,3 +27,20 @@ class Failure:
     error: str
     input: Any = None
     """The run's input as plain JSON values; None if it is not JSON, or too large to pass on."""
+
+
+@dataclass(frozen=True, slots=True)
+class OutputChunk:
+    """A part of a run's output, from `run.output()`."""
+
+    id: str
+    """Pass it as `after` to resume behind this chunk."""
+    type: Literal["start", "data", "done", "failed", "truncated"]
+    """An attempt's values are `data`, between `start` and `done` or `failed`. A further `start`
+    replaces all that its source has published. `truncated` stands for dropped values."""
+    source: str
+    """Identifies one call of a step, or the job. It is the same in all attempts."""
+    step: str | None
+    """The step's name; None in a job."""
+    data: Any = None
+    """The published value as plain JSON values, or the reason for `truncated`."""

@@ -1,7 +1,9 @@
 """What `flo.testing.record` tells about a run."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Literal
+
+from flo.functions.job_types import OutputChunk
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +29,8 @@ class Record:
     error: str | None
     steps: list[RecordedStep]
     """The run's steps, in the order in which they were stored."""
+    chunks: list[OutputChunk] = field(default_factory=list)
+    """What the run has published, as `run.output()` yields it."""
 
     @property
     def compensations(self) -> list[str]:

@@ -39,10 +39,12 @@ from flo.functions._search.filters import unix_ms
 from flo.functions._store.arguments import name_of, span_ms
 from flo.functions._store.event_records import is_of_event
 from flo.functions._store.gateway import BLOCK_MS, Gateway
+from flo.functions._store.output import OutputReader, decode_chunk
 from flo.functions._store.value_limits import within_small_limit
 from flo.functions._store.values import UNKNOWN, Codec, text_of
 from flo.functions._store.workers import lack_of_labels
 from flo.functions.app import Out
+from flo.functions.job_types import OutputChunk
 from flo.functions.run_types import STATES, RunDetails, RunEntry, RunInfo
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_ids import format_id, slot_of_id, time_of_id
@@ -197,6 +199,26 @@ class Run(Generic[Out]):
         """
         history = await self._history()
         return [entry_of(history, mark) for mark in marks_of(history)]
+
+    async def output(self, after: str | None = None) -> AsyncGenerator[OutputChunk, None]:
+        """Yields what the run publishes, through outages and `continue_as_new`, until it has ended.
+
+        Args:
+            after: Resume after the chunk with this id. Default: from the beginning.
+
+        Raises:
+            ServerError: The cluster is below level 21.
+
+        Example:
+            run = await client.start(greet, "Ada")
+            async for chunk in run.output():
+                print(chunk.type, chunk.data)
+        """
+        reader = OutputReader(self._gateway, self._run, after)
+        read = partial(self._gateway.persist, partial(reader.read, BLOCK_MS))
+        while not reader.end:
+            for chunk_id, stored in await self._found(read):
+                yield decode_chunk(chunk_id, stored)
 
     async def follow(self) -> AsyncGenerator[RunDetails, None]:
         """Yields the run's details now and after changes, until the run has ended.

@@ -29,13 +29,17 @@ def event(number: object, data: bytes, kind: bytes = b"") -> bytes:
     )
 
 
-def following(fetch: Callable[[int], Awaitable[bytes]], first: bytes = b"") -> SseResponse:
+def following(
+    fetch: Callable[[int], Awaitable[bytes]],
+    first: bytes = b"",
+    has_ended: Callable[[], bool] = lambda: False,
+) -> SseResponse:
     """Sends `first`, then what `fetch` returns. That waits for at most so many milliseconds."""
 
     async def chunks() -> AsyncGenerator[bytes, None]:
         if first:
             yield first
-        while True:
+        while not has_ended():
             try:
                 chunk = await fetch(QUIET_MS)
             except FloError as error:

@@ -8,6 +8,7 @@ from cluster.levels import EXCUSED_LEASES
 from cluster.primitives.runs import (
     flow_control,
     options,
+    output,
     pushed,
     rows,
     stopped_code,
@@ -187,6 +188,7 @@ def remove(context: Context, run: Run) -> None:
     else:
         for place in (rows.BIRTH, rows.MEMO, rows.END):
             rows.delete(txn, run, place)
+    output.remove(context, run)
     forget_if_unused(context, function_key(run.namespace, run.function), function)
     if context.listening:
         context.touch(CHANGED + run.id, 1)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from cluster import levels
 from cluster.gate.refusals import malformed
 from cluster.levels import DEPLOYS, ENGINE, LARGE_RUNS, MESSAGE_KEYS, ORIGINS, PATTERN_WAITS, RUNS
 from cluster.primitives.operation import Operation
@@ -18,6 +19,7 @@ from cluster.primitives.runs import (
     listing,
     messages,
     orders,
+    output,
     reads,
     reporting,
     starting,
@@ -37,6 +39,7 @@ from flo.wire.messages import engine
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_edits import EDITED
 from flo.wire.messages.run_ids import slot_of_id
+from flo.wire.messages.run_output import RunOutputPage
 from flo.wire.registry import OPS
 from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, STEPS_MAX, NextRunAction
 from flo.wire.runs import run_ops as ops
@@ -184,6 +187,10 @@ def _end_topics(args: Sequence[Any]) -> Topics:
     return (ENDED + args[layouts.ARG_RUN_AT],)
 
 
+def _output_topics(args: Sequence[Any]) -> Topics:
+    return output.OUTPUT + args[layouts.ARG_RUN_AT], *_end_topics(args)
+
+
 def _refuse_report(body: wire.RunTaskReport) -> Refusal | None:
     if not body.task and (body.steps or body.posts or body.abandoned):
         return malformed(
@@ -316,6 +323,12 @@ RUN_OPERATIONS = (
     ),
     _operation(ops.AWAIT, shapes.AWAIT, shapes.END, reads.get_end)._replace(
         empty=wire.RunAwaitResult(None), waits_for=_end_topics
+    ),
+    _operation(ops.PUBLISH, shapes.PUBLISH, shapes.REPORTED, output.append)._replace(
+        level=levels.RUN_OUTPUT, rows_at=layouts.PUBLISH_CHUNKS_AT
+    ),
+    _operation(ops.OUTPUT, shapes.OUTPUT, shapes.OUTPUT_PAGE, output.read)._replace(
+        level=levels.RUN_OUTPUT, empty=RunOutputPage(), waits_for=_output_topics
     ),
     _LIST,
     _operation(ops.SEARCH, shapes.SEARCH, shapes.PAGE, listing.search_runs),

@@ -32,7 +32,7 @@ ITEM_BYTES: Final = 64
 """Added for each key, version, element, message, record, step and tag."""
 RUN_BYTES: Final = 512
 
-_KINDS: Final = {b"y": KEYS, b"q": QUEUES, b"s": STREAMS, b"f": RUNS}
+_KINDS: Final = {b"y": KEYS, b"q": QUEUES, b"s": STREAMS, b"f": RUNS, b"o": RUNS}
 _SEGMENTS: Final = 4
 _SAMPLED: Final = 4
 _SAMPLED_BYTES: Final = 16 << 10
@@ -61,6 +61,9 @@ def weigh(txn: ReadTransaction, full: bytes, record: Record | None, *, all_count
     if kind == STREAMS:
         stream = decode_stream(record.value)
         return own + stream.payload_bytes + ITEM_BYTES * stream.count + _header_bytes(txn, stream)
+    if kind == RUNS and full[1:2] == b"o":
+        stream = decode_stream(record.value)
+        return own + stream.payload_bytes + ITEM_BYTES * stream.count
     if record.head and record.kind != STREAM:
         count = int.from_bytes(record.head[8:16], "little")
         return own + ITEM_BYTES * count + int.from_bytes(record.head[16:24], "little")

@@ -57,6 +57,7 @@ from flo.wire.messages.redis import (
 )
 from flo.wire.messages.run import RunBody, RunResult
 from flo.wire.messages.run_messages import RunSendOnce
+from flo.wire.messages.run_output import RunOutputAppend, RunOutputPage, RunOutputRead
 from flo.wire.messages.run_tags import RunSearch
 from flo.wire.messages.secret import SecretBytes, SecretDecrypt, SecretEncrypt
 from flo.wire.messages.stream import StreamBody, StreamResult
@@ -361,6 +362,8 @@ Body: TypeAlias = (
     | RunBody
     | RunSendOnce
     | RunSearch
+    | RunOutputAppend
+    | RunOutputRead
     | EngineBody
     | RedisRead
     | RedisWrite
@@ -407,6 +410,7 @@ Result: TypeAlias = (
     | StreamResult
     | GroupResult
     | RunResult
+    | RunOutputPage
     | EngineResult
     | RedisReplies
     | ActionAnswer

@@ -63,6 +63,8 @@ EVENT_LISTENERS: Final = 0xF074
 HEAR: Final = 0xF075
 SYSTEM_READ: Final = 0xF076
 SYSTEM_COMMIT: Final = 0xF077
+PUBLISH: Final = 0xF07E
+OUTPUT: Final = 0xF07F
 SECRET_SEAL: Final = 0xF080
 SECRET_OPEN: Final = 0xF081
 
@@ -180,6 +182,8 @@ ROWS: Final[tuple[Op, ...]] = (
     packed_row(HEAR, "run.hear", _RUN_WRITE, shapes.HEAR, shapes.ORDERED),
     packed_row(SYSTEM_READ, "engine.read", SLOT_READ, shapes.SYSTEM_READ, shapes.SYSTEM_ROWS),
     packed_row(SYSTEM_COMMIT, "engine.commit", SLOT_WRITE, shapes.SYSTEM_COMMIT, shapes.COMMITTED),
+    packed_row(PUBLISH, "run.publish", _RUN_WRITE, shapes.PUBLISH, shapes.REPORTED),
+    packed_row(OUTPUT, "run.output", _RUN_READ, shapes.OUTPUT, shapes.OUTPUT_PAGE),
     packed_row(SECRET_SEAL, "secret.seal", NODE, shapes.SECRET_SEAL, shapes.SECRET_BYTES),
     packed_row(SECRET_OPEN, "secret.open", NODE, shapes.SECRET_OPEN, shapes.SECRET_BYTES),
     packed_row(COMMIT_IF, "kv.commit_if", SLOT_WRITE, shapes.COMMIT_IF, shapes.COMMITTED),

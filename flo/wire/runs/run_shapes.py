@@ -15,7 +15,7 @@ from flo.wire.limits import (
     U64_MAX,
     WAIT_MS_MAX,
 )
-from flo.wire.messages import engine, run
+from flo.wire.messages import engine, run, run_output
 from flo.wire.messages.engine_terms import POSITION_BYTES_MAX, SYSTEM_KEY_BYTES_MAX
 from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.kv import TxnCommitted
@@ -271,6 +271,17 @@ ENGINE_TAKE: Final = NamedTupleShape(
 NOTES: Final = NamedTupleShape(
     engine.RunHistoryRead, namespace=_NAMESPACE, run=RUN, first=_U64, limit=_LIMIT
 )
+PUBLISH: Final = NamedTupleShape(
+    run_output.RunOutputAppend,
+    namespace=_NAMESPACE,
+    run=RUN,
+    task=_U64,
+    first=Int(1, U64_MAX >> 1),
+    chunks=ListShape(Blob(1, run_output.BATCH_BYTES_MAX), terms.ITEMS_MAX),
+)
+OUTPUT: Final = NamedTupleShape(
+    run_output.RunOutputRead, namespace=_NAMESPACE, run=RUN, task=_U64, number=_U64, wait_ms=_WAIT
+)
 _POSITION = Blob(0, POSITION_BYTES_MAX)
 EVENT_PATHS: Final = NamedTupleShape(
     engine.EventMatchPathsRequest,
@@ -366,6 +377,7 @@ RANGES: Final = Answer(KvRanges)
 COMMITTED: Final = Answer(TxnCommitted)
 ENGINE_TASKS: Final = Answer(engine.EngineTasks, tasks=_all(Answer(engine.EngineTask, task=_TASK)))
 NOTE_PAGE: Final = Answer(engine.RunHistoryPage, notes=_all(Answer(run.RunHistoryEntry)))
+OUTPUT_PAGE: Final = Answer(run_output.RunOutputPage, chunks=_all(_PLAIN))
 PATHS: Final = Answer(engine.EventMatchPaths, paths=_all(_PLAIN))
 LISTENERS: Final = Answer(engine.EventListenerPage, listeners=_all(Answer(engine.EventListener)))
 SYSTEM_ROWS: Final = Answer(engine.SystemKeyPage, rows=_all(Answer(engine.SystemKeyRow)))

@@ -26,6 +26,7 @@ from flo.functions._runtime.durable.replay import Replay
 from flo.functions._runtime.interruption.time_limits import TIMEOUT_ERROR, limited
 from flo.functions._runtime.task import stored_defaults
 from flo.functions._runtime.task.journal import JournalStepEntry
+from flo.functions._runtime.task.output_writer import OutputSource
 from flo.functions._runtime.task.received_events import data_of_wait, event_of_wait
 from flo.functions._runtime.user_code.scope import RunningAttempt, TaskScope, running
 from flo.functions._runtime.user_code.tracebacks import format_step
@@ -209,7 +210,8 @@ async def _try(
     outer = running.get()
     effect = replay.journal.effects.get(place.id)
     results: list[object] | None = None if effect is None else []
-    fields = (name, tries, rules.attempts, rules.key or place.id, results)
+    source, is_done = OutputSource(place.id), False
+    fields = (name, tries, rules.attempts, rules.key or place.id, results, source)
     running.set(outer and build(RunningAttempt, (outer.scope, *fields)))
     observation = outer and outer.scope.observation and outer.scope.observation.of_step()
     try:
@@ -218,7 +220,7 @@ async def _try(
             begun = limited(begun, rules.timeout_ms, replay.journal.timeouts.expired)
         if results is not None and is_async(work):
             begun = cut_code.shielded(replay, begun, results, is_declared=bool(rules.undo))
-        result = await begun
+        result, is_done = await begun, True
     except FAILURES as error:
         if is_interruption(error) or isinstance(error, TimeoutError):
             cut_code.follow(replay, effect)
@@ -226,6 +228,7 @@ async def _try(
             raise
         failure = error
     finally:
+        source.close(is_done=is_done)
         current.set(branch)
         running.set(outer)
         replay.tree.loose.add(branch)

@@ -43,6 +43,7 @@ from flo.functions._runtime.task.journal import (
     TaskOutcome,
     blocked,
 )
+from flo.functions._runtime.task.output_writer import OutputSource
 from flo.functions._runtime.task.progress_writer import ProgressWriter
 from flo.functions._runtime.task.received_events import find_trigger
 from flo.functions._runtime.user_code import tracebacks
@@ -105,6 +106,7 @@ class FunctionRunAttempt:
         self._is_cached = False
         """The last report has left the run in the cache."""
         self._scope = TaskScope(host, function, task)
+        self._output = None if function._has_context else OutputSource(b"")
         self.task = task
         self.slot = ConcurrencySlot(host)
         self.is_reporting = False
@@ -134,6 +136,8 @@ class FunctionRunAttempt:
                 ending = _AFTER_TIMED_OUT_CODE
             else:
                 ending = await self._call()
+            if self._output is not None:
+                self._output.close(is_done=ending.next is NextRunAction.COMPLETE)
             if self.timeouts.has_expired or self._replay is not None:
                 ending = await self._after_code(ending)
             if ending.next in _FAILURES:
@@ -281,9 +285,8 @@ class FunctionRunAttempt:
         if not self.task.size_class:
             has_standard_limits.set(True)
         self._scope.handler.open()
-        running.set(
-            build(RunningAttempt, (self._scope, None, self.task.failures + 1, attempts, b"", None))
-        )
+        fields = (self._scope, None, self.task.failures + 1, attempts, b"", None, self._output)
+        running.set(build(RunningAttempt, fields))
 
     def note_stop(self, working: Pending, *, is_lost: bool = True) -> None:
         """The task has lost its run, and `working`, which serves it, is about to end its code."""

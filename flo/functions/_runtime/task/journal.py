@@ -63,6 +63,7 @@ from flo.wire.run_terms import (
 
 if TYPE_CHECKING:
     from flo.functions._runtime.durable.effects import Effect
+    from flo.functions._runtime.task.output_writer import OutputWriter
     from flo.functions._store.events import Triggers
 
 _STEP_BYTES = 96
@@ -180,6 +181,7 @@ class Journal:
         "notes",
         "open_maps",
         "outcome",
+        "output",
         "postponement",
         "progress",
         "rollback",
@@ -259,6 +261,7 @@ class Journal:
         """For the next report."""
         self.traceback: bytes | None = None
         """Of the latest failure. A report has capacity for one."""
+        self.output: OutputWriter | None = None
         self.new_progress: bytes | None = None
         """The latest that the code has set, from any thread."""
         self.expects_undo = False
@@ -848,6 +851,8 @@ class Journal:
             suspension = encode_suspension(ending.cache, self._unsettled)
             body = body._replace(output=suspension, outcome=CACHED)
         (body, pages), self.notes = self._with_marks(body), ()
+        if self.output is not None:
+            await self.output.flush()
         reported = await insist(partial(gateway.write, body, slot_of_id(task.run)))
         self._reports += 1
         if pages:

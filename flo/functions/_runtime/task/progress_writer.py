@@ -18,11 +18,11 @@ INTERVAL_S = 1.0
 class ProgressWriter:
     """The task's own reports take the latest value along, so a short task needs no checkpoint."""
 
-    __slots__ = ("_is_closed", "_is_due", "_journal", "_loop", "_timer", "_writing", "replay")
+    __slots__ = ("_is_closed", "_is_due", "_timer", "_writing", "journal", "loop", "replay")
 
     def __init__(self, journal: Journal) -> None:
-        self._loop = asyncio.get_running_loop()
-        self._journal = journal
+        self.loop = asyncio.get_running_loop()
+        self.journal = journal
         self.replay: Replay | None = None
         """That of a durable function, which makes its own checkpoints."""
         self._is_due = False
@@ -32,15 +32,15 @@ class ProgressWriter:
 
     def set(self, data: bytes) -> None:
         """From any thread."""
-        self._journal.new_progress = data
+        self.journal.new_progress = data
         if not self._is_due:
             self._is_due = True
             with suppress(RuntimeError):  # Timed-out code may outlive the loop.
-                self._loop.call_soon_threadsafe(self._schedule, context=Context())
+                self.loop.call_soon_threadsafe(self._schedule, context=Context())
 
     @property
     def is_used(self) -> bool:
-        return self._journal.new_progress is not None
+        return self.journal.new_progress is not None
 
     async def drain(self) -> None:
         """Returns when the journal is free for the last report."""
@@ -54,10 +54,13 @@ class ProgressWriter:
             self._timer.cancel()
         if self._writing is not None:
             self._writing.cancel()
+        if self.journal.output is not None:
+            self.journal.output.close()
+            self.journal.output = None
 
     def _schedule(self) -> None:
         if not self._is_closed:
-            self._timer = self._loop.call_later(INTERVAL_S, self._write)
+            self._timer = self.loop.call_later(INTERVAL_S, self._write)
 
     def _write(self) -> None:
         if self._is_closed:
@@ -69,12 +72,12 @@ class ProgressWriter:
         if self.replay is not None:
             self.replay.checkpoint_now()
         else:
-            self._writing = self._loop.create_task(self._checkpoint(), name="flo progress")
+            self._writing = self.loop.create_task(self._checkpoint(), name="flo progress")
 
     async def _checkpoint(self) -> None:
         untraced.set(True)
         with suppress(FloError):  # The renewal of the lease, or the last report, tells of it.
             # A report would end the task of a paused run in the middle of its job.
-            summary = (await self._journal.read()).summary
+            summary = (await self.journal.read()).summary
             if summary is not None and not summary.paused:
-                await self._journal.report(GO_ON)
+                await self.journal.report(GO_ON)

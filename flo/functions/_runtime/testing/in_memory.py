@@ -28,6 +28,7 @@ from flo.wire.messages import run as wire
 from flo.wire.messages.core import Body
 from flo.wire.messages.engine_terms import decode_listen
 from flo.wire.messages.run_memos import join_memo, split_memo
+from flo.wire.messages.run_output import RunOutputAppend
 from flo.wire.messages.run_sagas import COMPENSATES, ROLLBACK, SagaAbortState, encode_stop
 from flo.wire.run_terms import (
     BLOCKED,
@@ -62,6 +63,7 @@ class InMemoryRun:
         self.order = self.shown = self.failures = self.blocks = 0
         self.output = self.memo = b""
         self.continuations = 0
+        self.chunks: list[bytes] = []
         self.attempt: FunctionRunAttempt | None = None
         self.watched: int | None = None
         """The order after which its task waits for news."""
@@ -302,6 +304,9 @@ class InMemoryGateway(Gateway):
     async def write(self, body: Body, slot: int) -> wire.RunReportResult:
         if self._host.stopping:
             raise WouldWriteError
+        if isinstance(body, RunOutputAppend):
+            self._runs[body.run].chunks += body.chunks
+            return wire.RunReportResult(RunState.HELD)
         if not isinstance(body, wire.RunTaskReport):
             _no_cluster()
         run = self._runs[body.run]

@@ -7,6 +7,7 @@ from flo._rpc.handler_scope import HandlerScope
 
 if TYPE_CHECKING:
     from flo.functions._runtime.durable.replay import Replay
+    from flo.functions._runtime.task.output_writer import OutputSource
     from flo.functions._runtime.task.progress_writer import ProgressWriter
     from flo.functions._runtime.task.received_events import TriggeringEvent
     from flo.functions._runtime.user_code.telemetry import TelemetryScope
@@ -91,6 +92,8 @@ class RunningAttempt(NamedTuple):
     """The idempotency key, or the id of the step from which it is derived."""
     results: list[object] | None = None
     """Of a step with an undo: gets the result, even if nobody awaits it any more."""
+    output: "OutputSource | None" = None
+    """None in a durable function outside its steps."""
 
 
 running: ContextVar[RunningAttempt | None] = ContextVar("flo run", default=None)
