@@ -10,6 +10,7 @@ from typing import Generic
 
 from flo.argument_types import Duration
 from flo.functions.app import Out
+from flo.functions.job_types import OutputChunk
 from flo.functions.run import Run as AsyncRun
 from flo.functions.run_types import RunDetails, RunEntry, RunInfo
 from flo.sync._runner import Runner
@@ -91,6 +92,22 @@ class Run(Generic[Out]):
             print([entry.type for entry in run.history()])  # ['run.created', 'run.paused']
         """
         return self._runner.run(self._wrapped.history())
+
+    def output(self, after: str | None = None) -> Iterator[OutputChunk]:
+        """Yields what the run publishes, through outages and `continue_as_new`, until it has ended.
+
+        Args:
+            after: Resume after the chunk with this id. Default: from the beginning.
+
+        Raises:
+            ServerError: The cluster is below level 21.
+
+        Example:
+            run = client.start(greet, "Ada")
+            for chunk in run.output():
+                print(chunk.type, chunk.data)
+        """
+        return self._runner.iterate(self._wrapped.output(after))
 
     def follow(self) -> Iterator[RunDetails]:
         """Yields the run's details now and after changes, until the run has ended.
