@@ -86,6 +86,7 @@ def runs(call):
     call.parts.update(step=0, message="m", event="e")
     for end in ("", "/result", "/history", "/changes"):
         call(f"GET /v1/runs/{{run}}{end}")
+    call.first_event("GET /v1/runs/{run}/output")
     call("POST /v1/runs/{run}/steps/{step}/patch", {})
     # Only a blocked run has a step to accept, but this response comes from reading the run.
     refused = call.http.request(*call._target("POST /v1/runs/{run}/steps/{step}/accept"))

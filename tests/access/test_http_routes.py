@@ -24,6 +24,7 @@ DECIDED = {
         /v1/streams/{{stream}} /v1/streams/{{stream}}/records /v1/streams/{{stream}}/follow
         /v1/streams/{{stream}}/groups {GROUP} {GROUP}/pending {GROUP}/dead /v1/functions /v1/runs
         /v1/runs/{{run}} /v1/runs/{{run}}/result /v1/runs/{{run}}/history /v1/actions /v1/workers
+        /v1/runs/{{run}}/output
         /v1/runs/{{run}}/changes
         /v1/workflows /v1/events /v1/blocked-runs /v1/queues/{{queue}}/usage
         /v1/workflows/{{workflow}} /v1/workflows/{{workflow}}/program /v1/workflow-runs

@@ -39,6 +39,7 @@ from flo.wire.messages.outcomes import ACK_MESSAGE
 from flo.wire.messages.queue import QueueDequeue, QueueEnqueue
 from flo.wire.messages.run_ids import new_id
 from flo.wire.messages.run_messages import RunSendOnce
+from flo.wire.messages.run_output import RunOutputAppend, RunOutputRead
 from flo.wire.messages.secret import SECRETS, SecretDecrypt, SecretEncrypt
 from flo.wire.messages.stream import StreamAppend, StreamItem
 from flo.wire.messages.workflow_terms import permit_key
@@ -173,6 +174,8 @@ async def test_a_run_is_unknown_in_other_namespaces(a, b):
     before = await b.do(run.RunGet(B, theirs.run))
     tries = [
         run.RunGet(A, theirs.run),
+        RunOutputRead(A, theirs.run),
+        RunOutputAppend(A, theirs.run, theirs.task, 1, (b"a",)),
         run.RunAwait(A, theirs.run),
         run.RunSendSignal(A, theirs.run, b"m", b""),
         RunSendOnce(A, theirs.run, b"m", b"", b"k"),

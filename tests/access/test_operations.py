@@ -37,14 +37,14 @@ NEEDS = {
         stream.info stream.list stream.group_pending stream.group_info stream.group_dlq_list
         stream.group_list queue.dlq_list queue.dlq_page stream.read_last
         queue.stats queue.peek queue.list function.list run.get
-        run.search
+        run.search run.output
         run.result run.list run.notes event.paths event.listeners engine.read action.status
         action.list action.list_runs worker.list workflow.status workflow.history workflow.list_runs
         workflow.get_definition workflow.list_definitions workflow.scan redis.read
         redis.await cluster.export queue.usage namespace.usage""",
     "write": """kv.put kv.delete kv.incr kv.json_set kv.json_delete kv.txn_begin kv.txn_commit
         kv.txn_rollback kv.expire kv.persist kv.commit kv.txn_commit_posts kv.delete_prefix
-        kv.commit_if kv.txn_claim_outbox
+        kv.commit_if kv.txn_claim_outbox run.publish
         stream.append stream.append_keyed kv.incr_ttl stream.append_if
         stream.trim stream.create stream.alter stream.group_create stream.group_join
         stream.group_leave stream.group_read stream.group_ack stream.group_claim stream.group_nack
@@ -88,6 +88,7 @@ FIELDS = {
     "run": RUN,
     "functions": (run.ServedFunction(b"f"),),
     "leases": (),
+    "chunks": (),
     "posts": (),
     "events": (),
     "matches": (),

@@ -11,6 +11,7 @@ from flo.wire.messages.kv_ranges import KvRangesRead
 from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.redis import RedisBlockingPop, RedisBlockingRead, RedisRead, RedisWrite
 from flo.wire.messages.run_messages import RunSendOnce
+from flo.wire.messages.run_output import RunOutputAppend, RunOutputRead
 from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
 from flo.wire.messages.run_tags import RunSearch
 from flo.wire.messages.secret import SecretDecrypt, SecretEncrypt
@@ -126,6 +127,8 @@ RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
     run.RunControl: _ORDER,
     run.RunGet: st.builds(run.RunGet, NS, RUN, maybe(STEP), FLAG, maybe(U64), WAIT),
     run.RunAwait: st.builds(run.RunAwait, NS, RUN, WAIT),
+    RunOutputAppend: st.builds(RunOutputAppend, NS, RUN, U64, LIMIT, few(NAME)),
+    RunOutputRead: st.builds(RunOutputRead, NS, RUN, U64, U64, WAIT),
     RedisRead: st.builds(RedisRead, NS, U16, upto(15), DATA),
     RedisWrite: st.builds(RedisWrite, NS, U16, upto(15), DATA, few(st.tuples(NAME, U64))),
     RedisBlockingPop: st.builds(RedisBlockingPop, NS, U16, upto(15), DATA, WAIT),

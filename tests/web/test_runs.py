@@ -1,13 +1,14 @@
 """The routes of functions, actions, runs and workers."""
 
+import json
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from flo import App, Context, NonRetryableError
+from flo import App, Context, NonRetryableError, current_run
 from flo.web._blocked_runs import COUNTED_MAX
 from tests.support.waiting import until_sync
-from tests.web.support import ok, pages, refused
+from tests.web.support import events, ok, pages, refused
 
 
 @pytest.fixture
@@ -15,6 +16,7 @@ def _worker(sdk, api):
     app = App(edition=2)
 
     def double(number: int) -> int:
+        current_run().publish("a\r\nb")
         return 2 * number
 
     @app.function(name="order")
@@ -37,6 +39,24 @@ def _worker(sdk, api):
 
 def shown(api, run, state):
     return until_sync(lambda: (it := ok(api.get(f"/v1/runs/{run}")))["state"] == state and it)
+
+
+@pytest.mark.usefixtures("_worker")
+def test_output_is_followed_to_the_end_of_its_run_and_resumed(api, sdk):
+    run = sdk.start("order", 1)
+    path = f"/v1/runs/{run.id}/output"
+    with api.stream("GET", path) as response:
+        coming = events(response.iter_raw())
+        told = [next(coming) for _ in range(3)]
+        run.send("approval", True)
+        told += coming
+    assert [it.id for it in run.output()] == [number for number, _, _ in told[:3]]
+    assert (json.loads(told[1][2])["data"], told[3][1:]) == ("a\r\nb", ("end", "completed"))
+    for headers, first in (({}, 1), ({"Last-Event-ID": told[1][0]}, 2)):
+        with api.stream("GET", f"{path}?after={told[0][0]}", headers=headers) as response:
+            assert list(events(response.iter_raw())) == told[first:]
+    refused(api.get(path, headers={"Last-Event-ID": "x"}), 400)
+    refused(api.get(f"/v1/runs/r{'0' * 26}/output"), 404)
 
 
 @pytest.mark.usefixtures("_worker")

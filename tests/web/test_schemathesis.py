@@ -13,6 +13,7 @@ from tests.support.processes import child_environment
 
 LEFT_OUT = (
     "follow",  # Its response has no end.
+    "follow_run_output",  # Nor has this one, without a worker.
     "end_client",  # It would end the connection of Schemathesis.
     "create_api_key",  # These two would lock it out.
     "require_keys",

@@ -328,7 +328,7 @@ RUN_OPERATIONS = (
         level=levels.RUN_OUTPUT, rows_at=layouts.PUBLISH_CHUNKS_AT
     ),
     _operation(ops.OUTPUT, shapes.OUTPUT, shapes.OUTPUT_PAGE, output.read)._replace(
-        level=levels.RUN_OUTPUT, empty=RunOutputPage(), waits_for=_output_topics
+        empty=RunOutputPage(), waits_for=_output_topics
     ),
     _LIST,
     _operation(ops.SEARCH, shapes.SEARCH, shapes.PAGE, listing.search_runs),

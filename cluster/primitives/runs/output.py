@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from cluster.levels import RUN_OUTPUT
 from cluster.primitives.objects import object_key, read_object
 from cluster.primitives.runs import refusals
 from cluster.primitives.runs.reads import PAGE_BYTES
@@ -13,6 +14,7 @@ from cluster.primitives.stream.rows import FIRST_ID, decode_stream, next_id, sca
 from cluster.state.commands import ARGUMENTS_AT, EMPTY
 from flo.wire.messages.run_output import OUTPUT_BYTES_MAX
 from flo.wire.run_terms import ITEMS_MAX
+from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -45,6 +47,8 @@ def append(context: Context, command: Fields) -> Result:
 
 
 def read(view: ReadView, args: Sequence[Any]) -> Result:
+    if view.level < RUN_OUTPUT:
+        return int(Reason.UNKNOWN_OP), b"the cluster's upgrade has not finished"
     namespace, run_id, task, number = args
     run = find_run(view.txn, namespace, run_id)
     if run is None:

@@ -104,6 +104,7 @@ from flo.wire.messages.queue import (
 from flo.wire.messages.redis import RedisBlockingPop, RedisBlockingRead, RedisRead, RedisWrite
 from flo.wire.messages.run_ids import derived_id, format_id, slot_of_id
 from flo.wire.messages.run_messages import RunSendOnce
+from flo.wire.messages.run_output import RunOutputAppend, RunOutputRead
 from flo.wire.messages.run_tags import RunSearch
 from flo.wire.messages.secret import SecretDecrypt, SecretEncrypt
 from flo.wire.messages.stream import (
@@ -272,6 +273,8 @@ BODIES: dict[int, Body] = {
     0xF070: engine.FunctionDefineWithRules(NS, SLOT, b"f"),
     0xF071: engine.EngineTaskPoll(NS, SLOT, b"w"),
     0xF072: engine.RunHistoryRead(NS, RUN),
+    0xF07E: RunOutputAppend(NS, RUN, 7, 1, (b"a",)),
+    0xF07F: RunOutputRead(NS, RUN),
     0xF073: engine.EventMatchPathsRequest(NS, SLOT, (b"e",)),
     0xF074: engine.EventListenersRequest(NS, SLOT, ()),
     0xF075: engine.RunDeliverEvent(NS, RUN, None, b"", b""),
@@ -320,7 +323,9 @@ def test_operations_of_the_registry_are_served(cluster: SmallCluster, code: int)
     cluster.run(KvPut(NS, b"k", b"7"))
     cluster.run(GroupJoin(NS, b"s", b"g", b"c"))
     for before in (0x320, 0xF040, 0xF042, 0xF043):  # A registered worker holds a run.
-        cluster.run(BODIES[before])
+        taken = cluster.run(BODIES[before])
+    if isinstance(body, RunOutputAppend):
+        body = body._replace(task=taken.tasks[0].task)
     if isinstance(body, TxnCommit | TxnRollback | run.TxnCommitWithOutbox | run.TxnClaimOutbox):
         begun = cluster.run(TxnBegin(NS, b"k"))
         assert isinstance(begun, TxnBegun)

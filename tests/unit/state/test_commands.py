@@ -52,6 +52,7 @@ OF_RUNS = {
     0xF071: (b"n", b"w", 256, 0),
     0xF075: (b"n", RUN, None, b"0f", b"why"),
     0xF077: (b"n", ((b"k", 0),), ((b"k", None, 0),), POSTS),
+    0xF07E: (b"n", RUN, 7, 1, (b"a",)),
     0x1F040: (3, (5, 8, 9), (*POSTS, (0x1F043, b"n", RUN, RUN, 0))),
     0x1F041: (3, 9),
     0x1F048: (b"n", RUN, b"f", b"input", 0, 10, (), 1, b"key", ((b"name", b"value"),), 99),

@@ -45,6 +45,7 @@ def test_the_arguments_follow_the_head():
 @pytest.mark.parametrize(
     "name",
     [
+        "PUBLISH",
         *("DEFINE", "RULE", "START", "REPORT", "ORDER", "HEAR", "SEND_ONCE", "TAKE", "TOUCH"),
         *("ENGINE_TAKE", "SYSTEM_COMMIT"),
     ],

@@ -12,6 +12,7 @@ from flo.wire.messages.redis import (
     RedisWrite,
 )
 from flo.wire.messages.run_messages import RunSendOnce
+from flo.wire.messages.run_output import RunOutputAppend, RunOutputPage, RunOutputRead
 from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
 from flo.wire.messages.run_tags import RunSearch
 from flo.wire.messages.secret import SecretBytes, SecretDecrypt, SecretEncrypt
@@ -98,6 +99,8 @@ RUNS: dict[str, tuple[Body, Result]] = {
         engine.EngineTaskPoll(NS, 3, b"w", 8, 1, 50),
         engine.EngineTasks((engine.EngineTask(b"shop", _TASK),)),
     ),
+    "run.publish": (RunOutputAppend(NS, RUN, 7, 1, (b"a", b"b")), run.RunReportResult(2)),
+    "run.output": (RunOutputRead(NS, RUN, 7, 1, 50), RunOutputPage(((7, 3, b"c"),), True, 4)),
     "run.notes": (engine.RunHistoryRead(NS, RUN, 5, 10), engine.RunHistoryPage(6, (NOTE,), True)),
     "event.paths": (
         engine.EventMatchPathsRequest(NS, 3, (b"paid",)),

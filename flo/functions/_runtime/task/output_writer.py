@@ -98,6 +98,8 @@ class OutputWriter:
 
     def add(self, chunk: bytes) -> None:
         """From any thread that holds the lock."""
+        if self._is_closed:
+            return
         self._unsent.append(chunk)
         self.nbytes += len(chunk)
         if not self._is_due:
