@@ -102,5 +102,6 @@ nav:
       - reference/redis-commands.md
       - reference/redis-performance.md
       - reference/workflows.md
+      - reference/run-output.md
       - reference/chaos.md
       - reference/glossary.md
