@@ -213,15 +213,11 @@ class CurrentRun:
         Example:
             @App(edition=2).function
             def answer(question: str) -> None:
-                for token in ("Hello", ", Ada"):
-                    current_run().publish(token)
+                current_run().publish({"status": "searching"})
         """
         if (source := self._running.output) is None:
-            raise ValidationError(
-                "a durable function cannot publish outside a step, because each replay would "
-                "repeat it: call current_run().publish(value) inside a step"
-            )
-        source.publish(self._scope, self.step, value)
+            raise ValidationError("each replay would repeat this publish(): call it inside a step")
+        source.publish(self._scope, value)
 
 
 class _RunLogger(_Adapter):

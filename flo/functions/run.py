@@ -206,9 +206,6 @@ class Run(Generic[Out]):
         Args:
             after: Resume after the chunk with this id. Default: from the beginning.
 
-        Raises:
-            ServerError: The cluster is below level 21.
-
         Example:
             run = await client.start(greet, "Ada")
             async for chunk in run.output():

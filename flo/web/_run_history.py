@@ -1,10 +1,12 @@
-"""Routes of a run's history."""
+"""Routes of a run's history and output."""
 
 from flo.functions._history.edits import REASON_BYTES_MAX
 from flo.functions._history.entries import behind, entry_of, marks_of
-from flo.functions.run_types import RunEntry
+from flo.functions._store.output import OutputReader
+from flo.functions.run_types import STATES, RunEntry
 from flo.web import _json
-from flo.web._answers import JSON, Document, cursor_of, malformed, value_fields
+from flo.web._answers import EVENTS, JSON, Document, SseResponse, cursor_of, malformed, value_fields
+from flo.web._events import event, following
 from flo.web._inputs import REQUIRED, BoolInput, Field, IntInput, NameInput
 from flo.web._route import PAGE, RawBody, Request, Routes
 from flo.web._runs import RUN, handle_of
@@ -110,3 +112,24 @@ async def accept_run_arguments(request: Request) -> Document:
     run = handle_of(request)
     accepted = await run._accept_arguments(args["reason"], by or "", dry_run=args["dry_run"])
     return {"id": request.names[0], "accepted": accepted}
+
+
+@routes.add(
+    "GET /v1/runs/{run}/output",
+    "Streams what a run publishes as server-sent events, until the run has ended.",
+    query=(Field("after", NameInput(40), "Resumes after this chunk id."),),
+    headers=(Field("Last-Event-ID", NameInput(40), "Overrides `after`."),),
+    answer=RawBody("One event per chunk, then an event `end` with the run's state.", (EVENTS,)),
+)
+async def follow_run_output(request: Request) -> SseResponse:
+    run, last = handle_of(request), request.headers.get(b"last-event-id", b"").decode("latin-1")
+    reader = OutputReader(run._gateway, run._run, last or request.args["after"])
+
+    async def fetch(wait_ms: int) -> bytes:
+        events = b"".join(event(*each) for each in await reader.read(wait_ms))
+        if reader.end:
+            events += b"event: end\ndata: %b\n\n" % STATES[reader.end].encode()
+        return events
+
+    # The first read comes before the response, so that a refusal has a status.
+    return following(fetch, await fetch(0), lambda: bool(reader.end))

@@ -34,7 +34,7 @@ def append(context: Context, command: Fields) -> Result:
         return refusals.no_run(run_id)
     if run.state != HELD or run.task != task:
         return refusals.stale(run)
-    full = _key_of(run)
+    full = object_key(OUTPUT, namespace, run.number)
     stream = context.streams.get(context.txn, full)
     start = (task, first) if stream is None else max((task, first), next_id(stream.last))
     items = [(b"", each) for each in chunks[start[1] - first :]]
@@ -48,12 +48,12 @@ def append(context: Context, command: Fields) -> Result:
 
 def read(view: ReadView, args: Sequence[Any]) -> Result:
     if view.level < RUN_OUTPUT:
-        return int(Reason.UNKNOWN_OP), b"the cluster's upgrade has not finished"
+        return int(Reason.UNKNOWN_OP), b"run output needs cluster level 21: finish the upgrade"
     namespace, run_id, task, number = args
     run = find_run(view.txn, namespace, run_id)
     if run is None:
         return refusals.no_run(run_id)
-    stream = read_object(view.txn, _key_of(run), decode_stream)
+    stream = read_object(view.txn, object_key(OUTPUT, namespace, run.number), decode_stream)
     chunks: list[tuple[int, int, bytes]] = []
     room, is_trimmed = PAGE_BYTES, False
     if stream is not None:
@@ -70,11 +70,6 @@ def read(view: ReadView, args: Sequence[Any]) -> Result:
 
 
 def remove(context: Context, run: Run) -> None:
-    full = _key_of(run)
-    stream = context.streams.get(context.txn, full)
-    if stream is not None:
+    full = object_key(OUTPUT, run.namespace, run.number)
+    if (stream := context.streams.get(context.txn, full)) is not None:
         drop_stream(context, full, stream, keeps_settings=False)
-
-
-def _key_of(run: Run) -> bytes:
-    return object_key(OUTPUT, run.namespace, run.number)

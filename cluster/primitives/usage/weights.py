@@ -58,12 +58,9 @@ def weigh(txn: ReadTransaction, full: bytes, record: Record | None, *, all_count
     if kind == QUEUES:
         queue = decode_queue(record.value)
         return own + queue.nbytes + ITEM_BYTES * (queue.held + queue.dead)
-    if kind == STREAMS:
+    if kind == STREAMS or (kind == RUNS and full[1:2] == b"o"):  # The output of a run.
         stream = decode_stream(record.value)
         return own + stream.payload_bytes + ITEM_BYTES * stream.count + _header_bytes(txn, stream)
-    if kind == RUNS and full[1:2] == b"o":
-        stream = decode_stream(record.value)
-        return own + stream.payload_bytes + ITEM_BYTES * stream.count
     if record.head and record.kind != STREAM:
         count = int.from_bytes(record.head[8:16], "little")
         return own + ITEM_BYTES * count + int.from_bytes(record.head[16:24], "little")

@@ -3,15 +3,13 @@
 import json
 import re
 
-from flo.exceptions import ServerError, ValidationError
+from flo.exceptions import ValidationError
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.values import UNKNOWN
 from flo.functions.job_types import OutputChunk
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.run_output import RunOutputPage, RunOutputRead
-from flo.wire.status import Reason
 
-NEEDS_LEVEL = "the output of a run needs a cluster at level 21: finish the upgrade"
 _TRIMMED = b'"earlier output was removed: a run keeps its latest 16 MiB"'
 
 
@@ -21,8 +19,7 @@ def encode_chunk(kind: bytes, source: str, step: str | None, data: bytes) -> byt
 
 
 def decode_chunk(chunk_id: str, stored: bytes) -> OutputChunk:
-    found = UNKNOWN.decode(stored, "a chunk of output")
-    return OutputChunk(chunk_id, found["type"], found["source"], found["step"], found["data"])
+    return OutputChunk(chunk_id, **UNKNOWN.decode(stored, "a chunk of output"))
 
 
 class OutputReader:
@@ -38,12 +35,7 @@ class OutputReader:
     async def read(self, wait_ms: int) -> list[tuple[str, bytes]]:
         """The next chunks, with their ids."""
         body = RunOutputRead(self._gateway.namespace, self._run, *self._after, wait_ms)
-        try:
-            page: RunOutputPage = await self._gateway.ask(body, slot_of_id(self._run), wait_ms)
-        except ServerError as error:
-            if error.reason is Reason.UNKNOWN_OP:
-                error.args = (NEEDS_LEVEL, *error.args[1:])
-            raise
+        page: RunOutputPage = await self._gateway.ask(body, slot_of_id(self._run), wait_ms)
         chunks, self.end = list(page.chunks), page.end
         if chunks:
             (task, number, _), self._after = chunks[0], chunks[-1][:2]

@@ -271,13 +271,10 @@ ENGINE_TAKE: Final = NamedTupleShape(
 NOTES: Final = NamedTupleShape(
     engine.RunHistoryRead, namespace=_NAMESPACE, run=RUN, first=_U64, limit=_LIMIT
 )
+_CHUNKS = ListShape(Blob(1, run_output.BATCH_BYTES_MAX), terms.ITEMS_MAX)
+_FIRST = Int(1, U64_MAX >> 1)
 PUBLISH: Final = NamedTupleShape(
-    run_output.RunOutputAppend,
-    namespace=_NAMESPACE,
-    run=RUN,
-    task=_U64,
-    first=Int(1, U64_MAX >> 1),
-    chunks=ListShape(Blob(1, run_output.BATCH_BYTES_MAX), terms.ITEMS_MAX),
+    run_output.RunOutputAppend, _NAMESPACE, RUN, task=_U64, first=_FIRST, chunks=_CHUNKS
 )
 OUTPUT: Final = NamedTupleShape(
     run_output.RunOutputRead, namespace=_NAMESPACE, run=RUN, task=_U64, number=_U64, wait_ms=_WAIT

@@ -154,7 +154,8 @@ async def test_below_its_level_output_names_the_upgrade(app, monkeypatch, caplog
         assert await run.result(PATIENCE_S) == "paid"
         with pytest.raises(ServerError, match="level 21"):
             await read(run)
-    assert "dropped: the output of a run needs a cluster at level 21" in caplog.text
+    [warning] = [each for each in caplog.messages if "output is dropped" in each]
+    assert "upgrade" in warning
 
 
 async def test_only_a_running_step_publishes(app, caplog):

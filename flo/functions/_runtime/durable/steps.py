@@ -210,7 +210,7 @@ async def _try(
     outer = running.get()
     effect = replay.journal.effects.get(place.id)
     results: list[object] | None = None if effect is None else []
-    source, is_done = OutputSource(place.id), False
+    source, is_done = OutputSource(place.id, name), False
     fields = (name, tries, rules.attempts, rules.key or place.id, results, source)
     running.set(outer and build(RunningAttempt, (outer.scope, *fields)))
     observation = outer and outer.scope.observation and outer.scope.observation.of_step()

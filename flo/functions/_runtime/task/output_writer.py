@@ -14,18 +14,15 @@ from flo._rpc.retry_loop import insist
 from flo._rpc.tracing import untraced
 from flo.exceptions import FloError, ValueTooLargeError
 from flo.functions._runtime.user_code.scope import TaskScope
-from flo.functions._store.output import NEEDS_LEVEL, encode_chunk
+from flo.functions._store.output import encode_chunk
 from flo.functions._store.step_ids import idempotency_key
 from flo.functions._store.values import codec_of
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.messages.run_output import BATCH_BYTES_MAX, OUTPUT_BYTES_MAX, RunOutputAppend
 from flo.wire.run_terms import ITEMS_MAX
-from flo.wire.status import Reason
 
 INTERVAL_S = 0.02
 VALUE_BYTES_MAX = 256 << 10
-_TOO_LARGE = "a value exceeds 256 KiB: publish it in parts"
-_TOO_FAST = "16 MiB are waiting to be stored: publish less, or check the cluster"
 
 _logger = logging.getLogger("flo.worker")
 _lock = Lock()
@@ -36,38 +33,35 @@ class OutputSource:
     """One attempt of a step or job. Each makes one, so the defaults are those of the class."""
 
     _writer: "OutputWriter | None" = None
-    _step: str | None = None
     _name = _problem = ""
     _is_closed = False
 
-    def __init__(self, step_id: bytes) -> None:
-        self._step_id = step_id
+    def __init__(self, step_id: bytes, step: str | None = None) -> None:
+        self._step_id, self._step = step_id, step
 
-    def publish(self, scope: TaskScope, step: str | None, value: object) -> None:
+    def publish(self, scope: TaskScope, value: object) -> None:
         """From any thread."""
         data, problem = b"", ""
         with suppress(ValueTooLargeError):
             data = codec_of(Any).encode(value, "the published value")
         with _lock:
-            if (progress := scope.progress) is not None and not self._is_closed:
-                journal = progress.journal
-                if journal.output is None:
-                    journal.output = OutputWriter(progress.loop, scope, journal._task.task)
+            if scope.progress is not None and not self._is_closed:
+                journal, loop = scope.progress.journal, scope.progress.loop
+                journal.output = journal.output or OutputWriter(loop, scope, journal._task.task)
                 self._writer = journal.output  # Before the check below: `close` reads it unlocked.
             if self._writer is None or self._is_closed:
                 problem = "it was published after the end of its attempt"
             else:
                 if not self._name:
-                    key = idempotency_key(b"", scope.created_ms, {}, self._step_id)
-                    self._name, self._step = key[:16], step
+                    self._name = idempotency_key(b"", scope.created_ms, {}, self._step_id)[:16]
                     self._add(b"start")
                 if not 0 < len(data) <= VALUE_BYTES_MAX:
-                    problem = _TOO_LARGE
+                    problem = "a value exceeds 256 KiB: publish it in parts"
                 elif self._writer.nbytes >= OUTPUT_BYTES_MAX:
-                    problem = _TOO_FAST
-                if not problem:
+                    problem = "16 MiB are waiting to be stored: publish less, or check the cluster"
+                else:
                     self._add(b"data", data)
-                elif problem != self._problem:
+                if problem not in ("", self._problem):
                     self._add(b"truncated", b'"%b"' % problem.encode())
             former, self._problem = self._problem, problem
         if problem and problem != former:
@@ -116,8 +110,7 @@ class OutputWriter:
                     await self._send()
             except FloError as error:
                 self._is_closed = True
-                why = NEEDS_LEVEL if error.code == Reason.UNKNOWN_OP.name else error
-                _logger.warning("run %s: output is dropped: %s", format_id(self._run), why)
+                _logger.warning("run %s: output is dropped: %s", format_id(self._run), error)
 
     def close(self) -> None:
         self._is_closed = True
