@@ -99,9 +99,6 @@ class Run(Generic[Out]):
         Args:
             after: Resume after the chunk with this id. Default: from the beginning.
 
-        Raises:
-            ServerError: The cluster is below level 21.
-
         Example:
             run = client.start(greet, "Ada")
             for chunk in run.output():
