@@ -312,7 +312,6 @@ def test_the_floor_of_a_shared_session_passes_no_open_write():
     assert session.floor == 501
 
 
-@pytest.mark.nightly
 def test_another_cluster_at_the_same_address_gets_no_call(proxied, monkeypatch):
     refused, close = [], DirectSocket.close
     with LocalCluster(1, 1) as other, FloClient(proxied.endpoint) as client:

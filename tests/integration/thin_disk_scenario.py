@@ -73,7 +73,6 @@ async def scenario(directory: Path) -> None:
         _run("rm", "-r", str(before))
         _run("sync", "-f", str(state))
         cluster.start(1)
-        volume.fill()
         values = {}
         async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
 
@@ -82,6 +81,8 @@ async def scenario(directory: Path) -> None:
                     value = os.urandom(_VALUE_BYTES)
                     await client.kv.put(f"key-{number}", value)
                     values[f"key-{number}"] = value
+                    if not number:  # Any earlier, the node might stop before its first write.
+                        volume.fill()
 
             async def has_exited() -> bool:
                 return cluster.processes[1].poll() == 3

@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import sys
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from cluster.storage.log_marks import marked_sequence
@@ -98,11 +99,25 @@ async def damaged_state(cluster, _backlog):
 
 
 async def damaged_log(cluster, _backlog):
-    # All but the last segment may be ready for release, and their damage would then lose nothing.
     for segment in sorted(cluster.path().glob("wal/*.segment")):
-        if segment.name <= segment_name(marked_sequence(cluster.path())):
+        if segment.name < segment_name(marked_sequence(cluster.path())):
             _flip(segment, [SEGMENT_HEADER.size])
     return f"deleting {cluster.path() / 'damaged-1'}"
+
+
+async def damaged_end_of_log(cluster, _backlog):
+    """Nothing proves that the majority has these writes, so the operator deletes them."""
+    newest = cluster.path() / "wal" / segment_name(marked_sequence(cluster.path()))
+    _flip(newest, [SEGMENT_HEADER.size])
+
+
+async def _follow_doctor(cluster):
+    kept = cluster.path() / "damaged-1"
+    doctor = [sys.executable, "-m", "flo", "doctor", "--json", "--host", cluster.endpoints]
+    run = partial(subprocess.run, doctor, capture_output=True, text=True, check=False)
+    while f"rm -r {kept}" not in (found := await asyncio.to_thread(run)).stdout:
+        assert found.stdout, found.stderr
+    shutil.rmtree(kept)
 
 
 async def killed_after_each_step(cluster, backlog):
@@ -124,7 +139,7 @@ CASES = {
     f"{each.__name__}-{percent}": (each, percent == 80)
     for each in (lost_disk, lagging_follower, damaged_state, damaged_log, killed_after_each_step)
     for percent in (70, 80)
-}
+} | {"damaged_end_of_log-70": (damaged_end_of_log, False)}
 
 
 async def _has_caught_up(cluster):
@@ -153,6 +168,9 @@ async def _run(cluster, case, is_at_reserve):
         await cluster.level()
         writer = asyncio.create_task(backlog.churn())
         await until(lambda: backlog.turns > 50 or (writer.done() and writer.result()))
+        if case is damaged_log:  # Only just after its end is a segment sure to be needed.
+            before = marked_sequence(cluster.path())
+            await until(lambda: marked_sequence(cluster.path()) > before, timeout_s=REPAIR_S)
         used = [cluster.share_used(node) for node in (1, 2, 3)]
         assert min(used) > 0.7, used
         cluster.kill(3)
@@ -164,6 +182,8 @@ async def _run(cluster, case, is_at_reserve):
 
         cluster.start(3)
         async with asyncio.timeout(REPAIR_S):
+            if case is damaged_end_of_log:
+                await _follow_doctor(cluster)
             while not await _has_caught_up(cluster):
                 assert cluster.processes[3].poll() is None, cluster.log_of(3)
         log = cluster.log_of(3)
