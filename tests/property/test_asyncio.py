@@ -84,7 +84,12 @@ async def by_event(ctx):
     await asyncio.wait_for(approved.wait(), 60)
 
 
-@pytest.mark.parametrize("wait", [in_timeout, in_wait_for, in_wait, by_event])
+async def in_group(ctx):
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(in_timeout(ctx))
+
+
+@pytest.mark.parametrize("wait", [in_timeout, in_group, in_wait_for, in_wait, by_event])
 @pytest.mark.parametrize(("sent_s", "state"), [(59, "completed"), (61, "failed")])
 @simulated
 async def test_the_time_of_an_approval_counts_also_without_a_worker(app, wait, sent_s, state):
@@ -220,6 +225,56 @@ async def test_a_replay_times_out_after_the_same_steps_between_real_sleeps(app, 
         return polls
 
     assert await result(*await start(app, poll)) == 4
+
+
+@pytest.mark.parametrize("timeout", [None, 5])
+@simulated
+async def test_a_wait_for_an_outside_future_is_no_join(app, timeout):
+    reply = asyncio.Future()
+
+    @app.function
+    async def ask(ctx: Context) -> int:
+        listen(ctx)
+        return len((await asyncio.wait([reply], timeout=timeout))[0])
+
+    world, run = await start(app, ask)
+    world.loop.call_later(2, reply.set_result, None)
+    assert await result(world, run) == 1
+
+
+@pytest.mark.parametrize("seconds", [[1, 9, 1], [None, 1], [1, None]])
+@simulated
+async def test_io_that_differs_in_a_replay_disturbs_no_durable_timeout(app, seconds):
+    seconds = seconds.copy()
+
+    @app.function
+    async def ask(ctx: Context) -> None:
+        async with asyncio.timeout(5):
+            await ctx.step(asyncio.sleep, 0)
+            if delay := seconds.pop():
+                await asyncio.wait_for(asyncio.sleep(delay), 20)
+        await asyncio.wait_for(ctx.sleep(5), 60)
+
+    await result(*await start(app, ask))
+    assert not seconds
+
+
+@pytest.mark.parametrize(("waits_for_io", "steps"), [(False, 11), (True, 1)])
+@simulated
+async def test_a_polling_task_adds_few_steps(app, waits_for_io, steps):
+    async def poll():
+        other = asyncio.create_task(asyncio.sleep(99) if waits_for_io else asyncio.Event().wait())
+        for _ in range(40):
+            await asyncio.wait([other], timeout=0.5)
+        other.cancel()
+
+    @app.function
+    async def work(ctx: Context) -> None:
+        await asyncio.gather(poll(), ctx.step(asyncio.sleep, 30))
+
+    world, run = await start(app, work)
+    await result(world, run)
+    assert len(await step_names(run)) == steps
 
 
 async def test_more_timeouts_than_open_waits_do_not_fail_a_run(app):

@@ -2,7 +2,7 @@
 
 import asyncio
 import inspect
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from types import FrameType
 from typing import Any
 
@@ -37,13 +37,14 @@ def module_of(frame: FrameType) -> str:
     return str(frame.f_globals.get("__name__"))
 
 
-def is_joining(task: object) -> bool:
-    """Whether a task is in `wait` or `as_completed`, or at the end of a task group."""
-    return any(
-        (module := module_of(frame)) == "asyncio.taskgroups"
-        or (module == "asyncio.tasks" and frame.f_code.co_name in ("_wait", "_wait_for_one"))
-        for frame in frames_of(task)
-    )
+def joined_by(task: object) -> Collection[asyncio.Future[Any]] | None:
+    """The futures of the `wait` that a task is in. Empty at the end of a task group."""
+    for frame in frames_of(task):
+        if (module := module_of(frame)) == "asyncio.taskgroups":
+            return ()
+        if module == "asyncio.tasks" and frame.f_code.co_name == "_wait":
+            return frame.f_locals.get("fs")
+    return None
 
 
 def is_in_as_completed() -> bool:

@@ -16,10 +16,10 @@ from flo.functions._runtime.durable.asyncio_internals import (
     awaited_by,
     has_failed,
     is_in_as_completed,
-    is_joining,
+    joined_by,
     parts_of,
 )
-from flo.functions._runtime.durable.reachability import is_private
+from flo.functions._runtime.durable.reachability import exposed_among
 
 if TYPE_CHECKING:
     from random import Random
@@ -78,6 +78,8 @@ class Branch:
         """Its calls of the context after the end of the task."""
         self.timeouts: tuple[Timeout, ...] = parent.timeouts if parent else ()
         """Those that it is within, or was made within."""
+        self.polls = 0
+        """Its durable timeouts that have expired since it last used the context."""
         self._counts: dict[bytes, int] = {}
 
     def drop_joined(self) -> None:
@@ -170,25 +172,29 @@ class BranchTree:
         """The future that each living task waits for, or None."""
         return {task: awaited_by(task) for task in self.branches}
 
-    def has_timers(self) -> bool:
-        """Also forgets the latest cancelled ones."""
+    def prune_timers(self) -> None:
         while self.timers and next(reversed(self.timers.values())).cancelled():
             self.timers.popitem()
-        return bool(self.timers)
 
-    def is_isolated(
-        self, branches: Iterable[Branch], holders: Iterable[object], opaque: tuple[type, ...]
-    ) -> bool:
-        unknown = list(filter(self._is_foreign, branches))
-        if any(it.in_thread or awaited_by(it.task) in (None, it.task) for it in unknown):
-            return False
-        targets = [id(awaited_by(each.task)) for each in unknown]
+    def has_timers(self) -> bool:
+        """Those that no step can stand for."""
+        self.prune_timers()
+        return bool(self.timers) or any(each.is_poll for each in self.timeouts)
+
+    def exposed(self, holders: Iterable[object], opaque: tuple[type, ...]) -> list[Branch]:
+        unknown = list(filter(self._is_foreign, self.branches.values()))
+        targets = {
+            each: id(awaited_by(each.task))
+            for each in unknown
+            if not (each.in_thread or awaited_by(each.task) in (None, each.task))
+        }
         code = [each.get_coro() for each in self.branches if isinstance(each, asyncio.Task)]
         owners = [*self.branches, *code, *self.timeouts, *holders]
-        return not targets or is_private(targets, owners, (Branch, BranchTree, *opaque))
+        found = exposed_among(targets.values(), owners, (Branch, BranchTree, *opaque))
+        return [each for each in unknown if each not in targets or targets[each] in found]
 
     def adopt_all(self) -> None:
-        """For an isolated run: nothing but `close` could end its tasks."""
+        """For a run without exposed branches: nothing but `close` could end its tasks."""
         for each in self.branches.values():
             each.uses_context = True
 
@@ -212,7 +218,7 @@ class BranchTree:
             return BranchActivity.RUNNABLE
         if branch.in_thread:
             return BranchActivity.THREAD
-        joins = awaited is not branch.task and (self._is_own(awaited) or is_joining(branch.task))
+        joins = awaited is not branch.task and (self._is_own(awaited) or self._joins(branch))
         # A gather becomes a join when its foreign parts are done.
         if self.has_forked and (joins or parts_of(awaited) is None):
             self.loose.remove(branch)
@@ -231,6 +237,10 @@ class BranchTree:
         if branch in self._resting:
             self.hold(branch)
             self.loose.add(branch)
+
+    def _joins(self, branch: Branch) -> bool:
+        joined = joined_by(branch.task)
+        return joined is not None and all(map(self._is_own, joined))
 
     def _is_own(self, future: asyncio.Future[Any]) -> bool:
         gathered = parts_of(future)

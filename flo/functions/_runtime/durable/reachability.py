@@ -29,27 +29,24 @@ _PASSIVE = (TracebackType, Context, *map(type, gc.get_referents(Context())))
 _CONTAINERS = (list, tuple, dict, set)
 
 
-def is_private(
+def exposed_among(
     targets: Collection[int], owners: Iterable[object], opaque: tuple[type, ...]
-) -> bool:
-    """Whether the objects with these ids can be reached only through the owners. The caller must
-    hold no reference to them. Instances of `opaque` count as outside."""
+) -> set[int]:
+    """Those of these ids whose objects can be reached other than through the owners. The caller
+    must hold no reference to them. Instances of `opaque` count as outside."""
     objects = {id(each): each for each in owners}
     own, edges = set(objects), dict[int, list[int]]()
     most, check_at = OBJECTS_MAX + _OBJECTS_PER_OWNER * len(own), _FIRST_CHECK + 20 * len(own)
-    queue, skipped = list(objects), (*_SHARED, *opaque)
+    queue, skipped, exposed = list(objects), (*_SHARED, *opaque), set(targets)
     for key in queue:
         edges[key] = _expand(objects, key, queue, skipped)
         is_last = len(edges) == len(queue) or len(queue) > most
         if is_last or len(edges) == check_at:
-            if all(each in objects for each in targets) and _shared(objects, edges, own).isdisjoint(
-                targets
-            ):
-                return True
+            exposed -= objects.keys() - _shared(objects, edges, own)
             check_at *= 3
-        if is_last:
+        if is_last or not exposed:
             break
-    return False
+    return exposed
 
 
 def _expand(

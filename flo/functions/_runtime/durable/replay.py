@@ -3,7 +3,7 @@ steps, and notices when it can only wait."""
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from contextvars import Context
 from heapq import heappop, heappush
@@ -270,9 +270,9 @@ class Replay:
                 "ctx is used inside a step, or outside of its function: a replay would skip this"
                 " call. Let the step return a value, and use ctx after it"
             )
-        branch.uses_context, self.has_timed_out = True, False
+        branch.uses_context, branch.polls, self.has_timed_out = True, 0, False
         for timeout in branch.timeouts:
-            timeout.is_around_work = True
+            timeout.note_work()
         return branch
 
     def named_branch(self) -> Branch:
@@ -687,19 +687,19 @@ class Replay:
         is_due = now_s >= self._judge_at_s and not (self._ready or self.running)
         if not (is_due and (is_held or is_waiting)) or tree.has_timers():
             return BranchActivity.FOREIGN
-        if self.is_isolated(tree.branches.values()):
+        if not self.exposed():
             tree.adopt_all()
             return BranchActivity.JOINED
         self._unknown_s = self._unknown_s or now_s
         self._judge_at_s = 2 * now_s - self._unknown_s + CHECKPOINT_S
         return BranchActivity.FOREIGN
 
-    def is_isolated(self, branches: Iterable[Branch]) -> bool:
-        """Whether only the run itself can wake these branches, timers aside."""
+    def exposed(self) -> list[Branch]:
+        """The branches that something outside the run may wake, timers aside."""
         self.searched_frame = None
         holders = self.matcher.forms, self.undos, *self.journal.effects.values()
         of_worker = Replay, Journal, TaskScope, WorkerRuntime, Gateway
-        return self.tree.is_isolated(branches, holders, of_worker)
+        return self.tree.exposed(holders, of_worker)
 
     def _is_timeout_early(self) -> bool:
         """Whether the next stored end would interrupt a branch that had come further by then."""

@@ -13,7 +13,13 @@ from functools import partial
 from math import ceil
 from typing import TYPE_CHECKING, Any
 
-from flo.functions._runtime.durable.asyncio_internals import is_event_loop, module_of, timeout_user
+from flo.functions._runtime.durable.asyncio_internals import (
+    awaited_by,
+    is_event_loop,
+    joined_by,
+    module_of,
+    timeout_user,
+)
 from flo.functions._runtime.durable.branches import Branch, current
 from flo.functions._store.step_fingerprints import PLAIN
 from flo.functions._store.step_ids import TIMEOUT
@@ -23,13 +29,19 @@ from flo.wire.run_terms import WAITS_MAX, StepKind, StepStatus
 
 if TYPE_CHECKING:
     from flo.functions._runtime.durable.replay import Replay
+    from flo.functions._runtime.task.journal import JournalStepEntry
+
+POLLS_MAX = 10
+"""After so many expiries without a use of the context, a branch is taken for a polling loop."""
+_CATCH_UP_S = 0.5
 
 
 class Timeout:
     """Stands in for the loop's handle. It is *local* until it has a step.
 
-    It is named after the function that sets it, so that the timeouts of libraries, which differ
-    between replays, do not shift its number. The durable function, `code`, may be renamed.
+    Timeouts around I/O differ between replays, and must not shift other ids. So those around
+    a use of the context have their own numbers. The rest are numbered for each function that
+    sets them; the durable function, `code`, may be renamed.
     """
 
     def __init__(
@@ -43,26 +55,41 @@ class Timeout:
         work: Callable[[], object],
     ) -> None:
         name = "" if name == getattr(code, "__name__", None) else name
-        self._replay, self._branch, self._work, self.at_s = replay, branch, work, at_s
-        self._id = branch.next_id(b"%b:%b" % (TIMEOUT, name.encode()))
-        self._was_examined = False
-        self.is_due = False
-        self.is_around_work = False
+        self._replay, self.branch, self._work, self.at_s = replay, branch, work, at_s
+        self.is_local = True
+        self.is_due = self.is_durable = self.was_examined = self._has_work = False
         branch.timeouts += (self,)
         branch.tree.timeouts[self] = None
         branch.tree.size += 1  # Its branch now leaves the order of ends to the driver.
         branch.tree.has_forked = True
-        entry = replay.journal.stored.pop(self._id, None)
-        self.is_local = entry is None
-        if entry is None:
-            loop = asyncio.get_running_loop()
-            self._disarm = loop.call_at(at_s, self._come_due, context=Context()).cancel
-            replay.wake()
-        else:
-            self._disarm = replay.call_at_end(entry, self.expire)
+        self.arm(at_s)
+        self.is_poll = branch.polls >= POLLS_MAX
+        if not self.is_poll:
+            self._take_id(branch.next_id(b"%b:%b" % (TIMEOUT, name.encode())))
+        replay.wake()
+
+    def arm(self, at_s: float) -> None:
+        loop, self.is_due = asyncio.get_running_loop(), False
+        self._disarm = loop.call_at(at_s, self._come_due, context=Context()).cancel
+
+    def note_work(self) -> None:
+        if not self._has_work and self in self.branch.tree.timeouts:
+            self._has_work = self.is_durable = True
+            self.branch.polls, self.is_poll = 0, False
+            self._take_id(self.branch.next_id(TIMEOUT))
+
+    def _take_id(self, step_id: bytes) -> None:
+        self._id = step_id
+        if self.is_local and (entry := self._replay.journal.stored.pop(step_id, None)):
+            self._follow(entry)
+
+    def _follow(self, entry: "JournalStepEntry") -> None:
+        self._disarm()
+        self.is_local = self.is_due = False
+        self._disarm = self._replay.call_at_end(entry, self.expire)
 
     def cancel(self) -> None:
-        branch = self._branch
+        branch = self.branch
         if self in branch.tree.timeouts:
             del branch.tree.timeouts[self]
             branch.timeouts = tuple(each for each in branch.timeouts if each is not self)
@@ -71,32 +98,24 @@ class Timeout:
             del self._disarm, self._work
 
     def expire(self) -> None:
-        if self in self._branch.tree.timeouts:
+        if self in self.branch.tree.timeouts:
             work = self._work
             self.cancel()
             self._replay.has_timed_out = not self.is_local
+            self.branch.polls += not self.is_local
             work()
 
     def _come_due(self) -> None:
-        if self._branch.tree.is_closed:
+        if self.branch.tree.is_closed:
             self.expire()
         else:
             self.is_due = self._replay.has_due_timeouts = True
             self._replay.wake()
 
-    def is_durable(self) -> bool:
-        """Whether the code within it has used the context, or waits only for other branches."""
-        if not self.is_around_work and (self.is_due or not self._was_examined):
-            self._was_examined, branches = True, self._branch.tree.branches.values()
-            if any(each.uses_context and each is not self._branch for each in branches):
-                within = (each for each in branches if self in each.timeouts)
-                self.is_around_work = self._replay.is_isolated(within)
-        return self.is_around_work
-
     def store(self) -> None:
         """As a sleep for the rest of its time, or as a value if that is over."""
         replay, left_s = self._replay, self.at_s - asyncio.get_running_loop().time()
-        if replay.is_sealed or not left_s * 1000 < TTL_MS_MAX:
+        if replay.is_sealed or self.is_poll or not left_s * 1000 < TTL_MS_MAX:
             return
         with suppress(asyncio.CancelledError):  # The run has too many steps.
             if self.is_due:
@@ -106,18 +125,42 @@ class Timeout:
             else:
                 new = NewStep(self._id, TIMEOUT, StepKind.SLEEP.value, StepStatus.OPEN.value)
                 entry = replay.add(new._replace(ms=max(0, ceil(left_s * 1000))))
-            self._disarm()
-            self.is_local = self.is_due = False
-            self._disarm = replay.call_at_end(entry, self.expire)
+            self._follow(entry)
+
+
+def _around_io(replay: "Replay") -> set[Timeout]:
+    """Those in which a branch awaits something outside, or for a library's task that does."""
+    exposed = replay.exposed()
+    tasks = {each.task for each in exposed if not each.uses_context}
+    for task, branch in replay.tree.branches.items() if tasks else ():
+        if branch.timeouts and not tasks.isdisjoint(joined_by(task) or [awaited_by(task)]):
+            exposed.append(branch)
+    return {timeout for each in exposed for timeout in each.timeouts}
+
+
+def _examine(replay: "Replay", timeouts: list[Timeout]) -> None:
+    """Makes those durable that wait only for other branches."""
+    users = {each for each in replay.tree.branches.values() if each.uses_context}
+    unsure = [it for it in timeouts if not (it.is_durable or it.is_poll or users <= {it.branch})]
+    around_io = _around_io(replay) if unsure else ()
+    for each in unsure:
+        each.is_durable, each.was_examined = each not in around_io, True
 
 
 def expire_due(replay: "Replay") -> None:
-    """Needs the branches at rest."""
+    """Needs the branches at rest. A replay that is behind stores no expiry, as the run had none."""
     replay.has_due_timeouts = False
     due = sorted((each for each in replay.tree.timeouts if each.is_due), key=lambda it: it.at_s)
-    durable = [not replay.tree.is_closed and each.is_durable() for each in due]
-    for each, is_durable in zip(due, durable, strict=True):
-        (each.store if is_durable else each.expire)()
+    _examine(replay, due)
+    is_behind = replay.matcher.is_behind
+    around_io = _around_io(replay) if is_behind else ()
+    for each in due:
+        if replay.tree.is_closed or not each.is_durable or each in around_io:
+            each.expire()
+        elif is_behind:
+            each.arm(asyncio.get_running_loop().time() + _CATCH_UP_S)
+        else:
+            each.store()
 
 
 def store_open(replay: "Replay", *, is_suspending: bool) -> None:
@@ -125,10 +168,12 @@ def store_open(replay: "Replay", *, is_suspending: bool) -> None:
     timeouts = replay.tree.timeouts
     local = sorted((each for each in timeouts if each.is_local), key=lambda it: it.at_s)
     stored = len(timeouts) - len(local)
-    room = (WAITS_MAX - replay.open_waits + stored) // 2 - stored
+    room = ceil((WAITS_MAX - replay.open_waits + stored) / 2) - stored
+    if not is_suspending:
+        _examine(replay, [each for each in local if not each.was_examined])
+        local = [each for each in local if each.is_durable]
     for each in local[: max(0, room)]:
-        if is_suspending or each.is_durable():
-            each.store()
+        each.store()
 
 
 def install(loop: Any) -> None:
@@ -150,7 +195,7 @@ def _routed(schedule: Callable[..., Any], origin_s: Callable[[], float]) -> Call
         if is_event_loop(frame) or module_of(user or frame).startswith("flo."):
             return schedule(*args, **options)
         is_named = not branch.is_shuffled and branch.task in (None, asyncio.current_task())
-        if user is not None and tree.new_timeout is not None and is_named:
+        if user and tree.new_timeout and is_named:
             return tree.new_timeout(
                 branch, name=user.f_code.co_name, at_s=origin_s() + args[0], work=work
             )
@@ -159,7 +204,7 @@ def _routed(schedule: Callable[..., Any], origin_s: Callable[[], float]) -> Call
             tree.timers.pop(work, None)
             work()
 
-        tree.has_timers()
+        tree.prune_timers()
         handle = tree.timers[work] = schedule(args[0], run, **options)
         return handle
 

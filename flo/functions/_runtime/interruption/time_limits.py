@@ -8,6 +8,7 @@ from time import monotonic
 from typing import Self, TypeAlias, TypeVar
 
 from flo._util.thread_pool import ThreadPoolJob
+from flo.functions._runtime.durable.asyncio_internals import awaited_by
 from flo.functions._runtime.interruption.leftovers import Pending
 
 OnExpiry: TypeAlias = Callable[[Collection[Pending], Callable[[Context], bool]], None]
@@ -114,7 +115,7 @@ async def limited(work: Awaitable[_T], ms: int, on_expiry: OnExpiry) -> _T:
 
     def interrupt() -> list[TimedOutAwait]:
         timeout.reschedule(0)
-        unwinding.append(TimedOutAwait(work, getattr(task, "_fut_waiter", None)))
+        unwinding.append(TimedOutAwait(work, awaited_by(task)))
         return unwinding
 
     try:

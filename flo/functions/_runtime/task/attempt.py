@@ -436,8 +436,9 @@ class FunctionRunAttempt:
 
     def _ending_after(self, error: BaseException) -> TaskOutcome:
         # Each replay would meet a durable timeout again.
-        has_timed_out = self._replay is not None and self._replay.has_timed_out
-        if is_permanent(error) or (has_timed_out and isinstance(error, TimeoutError)):
+        has_expired = self._replay is not None and self._replay.has_timed_out
+        is_late = has_expired and BaseExceptionGroup("", [error]).subgroup(TimeoutError)
+        if is_late or is_permanent(error):
             return TaskOutcome(NextRunAction.FAIL, describe(error))
         asked_ms = retry_delay_ms(error, self._host.gateway.now_ms())
         return TaskOutcome(NextRunAction.AGAIN, describe(error), asked_ms)
