@@ -151,7 +151,11 @@ def codec_of(annotation: object, *, is_own: bool = False) -> Codec[Any]:
 
 def annotated(code: Callable[..., object], name: str) -> Codec[Any]:
     """The codec for a parameter of `code`, or for "return"."""
-    return _annotated(code if type(code) is FunctionType else _unwrapped(code), name)
+    code = code if type(code) is FunctionType else _unwrapped(code)
+    if getattr(code, "__closure__", None) and "<locals>" in code.__qualname__:
+        # The cache would hold the variables of a run, which then could not be suspended.
+        return _annotated.__wrapped__(code, name)
+    return _annotated(code, name)
 
 
 def _unwrapped(code: Callable[..., object]) -> Callable[..., object]:
