@@ -88,7 +88,8 @@ def test_windows_imports_the_client_and_refuses_the_server(windows, tmp_path):
 import importlib, pkgutil, pytest
 
 for each in pkgutil.walk_packages(importlib.import_module("flo").__path__, "flo."):
-    if not each.name.startswith(("flo.cli.up.", "flo._embedded.")) and "__main__" not in each.name:
+    skipped = ("flo.agents.", "flo.cli.up.", "flo._embedded.")
+    if not each.name.startswith(skipped) and "__main__" not in each.name:
         importlib.import_module(each.name)
 with pytest.raises(importlib.import_module("flo").ValidationError, match="run it in WSL"):
     importlib.import_module("flo").FloClient.open("data")

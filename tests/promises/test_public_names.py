@@ -51,6 +51,8 @@ def documented_names():
             module, *rest = dotted.split(".")
             while rest and is_module(f"{module}.{rest[0]}"):
                 module += f".{rest.pop(0)}"
+            if module.startswith("flo.agents."):  # They need the libraries: see tests/agents.
+                continue
             # Names of loggers, spans and files look alike.
             if rest and hasattr(import_module(module), rest[0]):
                 yield module, rest[0]

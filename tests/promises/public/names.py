@@ -18,6 +18,7 @@ Entry: TypeAlias = dict[str, object]
 PACKAGES = ("flo", "flo.sync", "flo.wire", "cluster")
 """All that stands in their `__all__`."""
 LATER_PACKAGES = (
+    "flo.agents",
     "flo.django",
     "flo.django.tasks",
     "flo.jobs",
