@@ -39,6 +39,7 @@ nav:
       - functions/durable-functions.md
       - functions/events-and-schedules.md
       - functions/workers.md
+      - functions/agents.md
       - functions/middleware.md
       - functions/django-and-fastapi.md
       - functions/from-celery.md

@@ -29,7 +29,10 @@ _NAMESPACE = re.compile(r"(?:FLO_NAMESPACE=| -n | --namespace )(\S+)")
 
 
 def is_tested_elsewhere(block: Block) -> bool:
-    """Ironflow's first worker runs until it is stopped, in tests/ironflow/test_first_program.py."""
+    """Ironflow's first worker runs until it is stopped, in tests/ironflow/test_first_program.py.
+    Agents need the libraries of tests/agents."""
+    if "from flo.agents" in block.text:
+        return True
     return block.text.startswith("# greet.py") and "ironflow" in block.text
 
 
