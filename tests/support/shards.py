@@ -34,7 +34,7 @@ SHARDS = {
     },
     "cli": {"integration/cli": "**"},
     "cluster": {"integration": "*", "integration/monitor": "**"},
-    "sdks": {"compat": "**", "ironflow": "**"},
+    "sdks": {"agents": "**", "compat": "**", "ironflow": "**"},
     "web": {"client_port": "**", "web": "**"},
     "access": {"access": "**"},
     "promises": {"promises": "**"},
