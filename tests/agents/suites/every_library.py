@@ -75,6 +75,20 @@ async def test_waiting_tools_suspend_the_run(build, stream, cached_runs, flo_nod
     ]
 
 
+async def test_a_timeout_around_a_waiting_agent_is_durable(build):
+    ask = build(calling(("approve", {"order": 1})), [approve], inline_tools=["approve"])
+
+    async def limited(prompt):
+        try:
+            async with asyncio.timeout(3600):
+                return await ask(prompt)
+        except TimeoutError:
+            return "timed out"
+
+    assert await answer_of(limited) == "timed out"
+    assert await answer_of(limited, messages={"order 1": "yes"}) == "yes"
+
+
 @either_way
 async def test_failed_calls_are_retried_alone(build, stream):
     calls = []
