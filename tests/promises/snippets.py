@@ -39,8 +39,10 @@ def digest(*texts):
 
 
 def blocks_of(page, root, language):
-    """Without Ironflow's first worker, which runs until it is stopped."""
+    """Without Ironflow's first worker, which runs until it is stopped, and agents, which need
+    their libraries."""
     found = [block for block in blocks(page, root) if block.language == language]
+    found = [block for block in found if "from flo.agents" not in block.text]
     return [block for block in found if not block.text.startswith("# greet.py")]
 
 
