@@ -59,8 +59,10 @@ def tool_names(given: Iterable[str]) -> frozenset[str]:
 async def step(name: str, work: _Work, is_permanent: _IsPermanent, call_id: object = None) -> Any:
     """Stores the JSON result of `work`. A replay compares `call_id`, so that no tool call gets the
     result of another one."""
+    ctx = current_context()
 
     async def attempt(call_id: object) -> Any:
+        ctx._replay.has_shared_state = True
         try:
             return await work()
         except Exception as error:
@@ -68,7 +70,7 @@ async def step(name: str, work: _Work, is_permanent: _IsPermanent, call_id: obje
                 raise NonRetryableError(text_of(describe(error))) from error
             raise
 
-    return await current_context().options(name=name).step(attempt, call_id)
+    return await ctx.options(name=name).step(attempt, call_id)
 
 
 async def model_step(name: str, work: _Work, is_permanent: _IsPermanent) -> Any:

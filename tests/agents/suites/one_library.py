@@ -1,6 +1,7 @@
 """Features that only one library has."""
 
 import json
+from contextvars import copy_context
 from dataclasses import dataclass
 from datetime import timedelta
 
@@ -307,3 +308,27 @@ async def test_openai_sends_a_named_model_the_same_request_as_without_flo(stream
         config = agents.RunConfig(model_provider=agents.OpenAIProvider(openai_client=client))
         assert await ask("go") == await answer_of(ask) == "hello 1 7"
     assert bodies == [bodies[0]] * 2
+
+
+async def test_an_agent_is_suspended_though_a_connection_keeps_its_context(flo_node):
+    contexts, app = [], App("agents", edition=2)
+
+    def script(results):
+        contexts.append(copy_context())
+        return calling(("approve", {}))(results)
+
+    async def approve() -> str:
+        return await current_context().receive("approval", str)
+
+    ask = scripted.with_pydantic_ai(script, [approve], inline_tools=["approve"])
+
+    @app.function
+    async def function(ctx: Context) -> str:
+        return await ask("go")
+
+    async with flo_node:
+        flo_node.serve(app)
+        run = await flo_node.client().start(function)
+        await scripted.suspended(run)
+        await run.send("approval", "yes")
+        assert (await run.result(30), len(contexts)) == ("yes", 2)

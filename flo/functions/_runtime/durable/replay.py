@@ -55,6 +55,8 @@ CHECKPOINT_S = 0.05
 """How long a new step stays unreported while the function continues."""
 _LOOK_S = 0.5
 """Between looks at branches that wait for something unknown, and at a pause."""
+_SHARED_S = 2.0
+"""How long a run with `has_shared_state` stays awake before it is replayed."""
 _CALM_PASSES = 4
 """Passes of the loop in which the end of a task reaches those that gather it, and that is seen."""
 _PASSES_MAX = 1000
@@ -154,6 +156,7 @@ class Replay:
         "has_due_timeouts",
         "has_received",
         "has_searched",
+        "has_shared_state",
         "has_timed_out",
         "host",
         "is_cacheable",
@@ -223,6 +226,9 @@ class Replay:
         self.refusal: ValidationError | None = None
         """Why a strict run fails without a rollback."""
         self.has_received = False
+        self.has_shared_state = False
+        """A step may have left the run's objects in the context of a pooled connection. They then
+        look exposed, but do not in a replay, which skips the step."""
         self.has_due_timeouts = False
         self.has_timed_out = False
         """A durable timeout has expired, and the code has not used the context since."""
@@ -749,7 +755,7 @@ class Replay:
             await self._listen()
         elif is_joined and not (self._beginning or self._is_paused):
             self._suspend()
-        elif self._is_leaving:
+        elif self._is_leaving or (self.has_shared_state and self._is_awake_for(_SHARED_S)):
             self.end(TaskOutcome(NextRunAction.RELEASE))
         elif self._may_stay_awake():
             self._slot.leave()  # The children that it waits for may need it.
@@ -764,9 +770,12 @@ class Replay:
         if self._awake_s is None:
             self._awake_s = now_s
             self.host.awake.add(self.task.run, now_s)
-        if self.task.run in self.host.awake or now_s - self._awake_s < _LOOK_S:
+        if self.task.run in self.host.awake or not self._is_awake_for(_LOOK_S):
             return True
         return self.open_waits >= WAITS_MAX or self.journal.count >= self.journal.steps_max
+
+    def _is_awake_for(self, seconds: float) -> bool:
+        return self._awake_s is not None and self._loop.time() - self._awake_s >= seconds
 
     def _end_awake(self) -> None:
         self._awake_s = None
