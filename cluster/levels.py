@@ -82,6 +82,8 @@ _CHANGES_OF_21 = [
     "a run learns whether its outbox writes were applied",
     "a commit can have conditions beside the versions of keys",
     "a commit can acknowledge messages and records",
+    "a message can start or restart its run, and never fails it",
+    "a run notes unread messages, and hands unread events on to its next round",
 ]
 
 LEVELS: tuple[Level, ...] = (
@@ -359,6 +361,9 @@ ROLLBACK_OUTCOMES: Final = 21
 
 WRITE_RECEIPTS: Final = 21
 """From this level on the step of an outbox write can record its delivery or rejection."""
+
+UNREAD_INPUT: Final = 21
+"""From this level on a run hands on or notes what it has not read, and a message can start it."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

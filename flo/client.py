@@ -7,7 +7,7 @@ import logging
 import os
 import socket
 from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from math import inf
@@ -33,13 +33,20 @@ from flo._rpc.transport import Connector
 from flo._util.durations import amount_of, rounded
 from flo._util.system import IS_POSIX, NO_SERVER
 from flo._validation.checks import number_of, whole
-from flo._validation.names import encode_namespace
+from flo._validation.names import encode_key, encode_namespace
 from flo._worker.blocking_contexts import PlainQueueHandler, PlainStreamHandler
 from flo.actions import ActionOperations, WorkerOperations
 from flo.argument_types import Duration
 from flo.election import Election
-from flo.exceptions import NotConnectedError, ProtocolError, ValidationError
+from flo.exceptions import (
+    ConflictError,
+    NotConnectedError,
+    NotFoundError,
+    ProtocolError,
+    ValidationError,
+)
 from flo.export_types import ImportResult
+from flo.functions._runtime.task.failure_handlers import start_handler
 from flo.functions._sourcing.log import EventLogReader
 from flo.functions._sourcing.publishing import publish
 from flo.functions._sourcing.subscription import Subscription
@@ -47,11 +54,13 @@ from flo.functions._store.arguments import span_ms
 from flo.functions._store.event_records import new_event
 from flo.functions._store.gateway import is_strict, result_codec, verify_input
 from flo.functions._store.topics import TOPICS, checked_message
+from flo.functions._store.value_limits import within_small_limit
+from flo.functions._store.values import UNKNOWN
 from flo.functions.app import App, Function, In, Out
 from flo.functions.endpoint import FunctionEndpoint
 from flo.functions.entities import EntityOperations
 from flo.functions.projections import ProjectionOperations
-from flo.functions.run import Run
+from flo.functions.run import Run, message_of
 from flo.functions.run_types import Emitted
 from flo.functions.runs import RunOperations
 from flo.functions.schedules import ScheduleOperations
@@ -69,6 +78,7 @@ from flo.queue import QueueOperations
 from flo.retry import DEFAULT_RETRY_POLICY, RetryPolicy
 from flo.streams import StreamOperations
 from flo.wire.messages.core import ClusterStatus, ClusterStatusRequest, Ping
+from flo.wire.messages.run_messages import RunSendOrStart
 from flo.wire.run_terms import DEFAULT_PRIORITY
 from flo.worker import ActionWorker, QueueWorker, StreamWorker
 from flo.worker_types import (
@@ -596,6 +606,63 @@ class FloClient:
         if body.headers:
             await gateway.warn_of_unindexed_tags(body)
         return Run(gateway, body.run, codec, existed=started.existed, is_strict=strict)
+
+    async def send_or_start(
+        self,
+        function: Function[In, Out] | str,
+        name: str,
+        value: object = None,
+        *,
+        key: str,
+        input: In | None = None,
+        message_key: str | None = None,
+        tags: Iterable[str] | None = None,
+    ) -> Run[Out]:
+        """Sends a message to the run with this key, and atomically starts it unless it is open.
+
+        A run that has ended, or that completes without reading the message, starts again as with
+        `ctx.continue_as_new(input)`. That replaces its steps and its result.
+
+        Args:
+            function: The function, or its name.
+            name: The message name that the run passes to `ctx.receive`.
+            value: The message's data.
+            key: The run's key, as in `start`.
+            input: The run's input, if it has to be started.
+            message_key: An idempotency key for the message, as in `Run.send`.
+            tags: The tags of a new run.
+
+        Returns:
+            The run. Its `existed` is False if this call has started it.
+
+        Raises:
+            ConflictError: The run has ended with an unfinished rollback or 1,000 unread messages.
+            ServerError: The cluster is below level 21.
+
+        Example:
+            run = await client.send_or_start(greet, "question", "why", key="ada", input="Ada")
+        """
+        gateway, strict = self.runs._gateway, is_strict(function)
+        encode_key(gateway.namespace, key)  # Refuses None, with which each call would start a run.
+        start = gateway.new_start(function, input, key=key, tags=tags)
+        sent = message_of(gateway, start.run, name, value)
+        within_small_limit("the message with the input", sent.data + start.input)
+        if strict:
+            verify_input(function, input, start.input)
+            UNKNOWN.verify(value, sent.data, f"the message {name!r}")
+        once = b"" if message_key is None else encode_key(gateway.namespace, message_key)
+        handler = f"{function}.on_failure" if isinstance(function, str) else function._on_failure
+        body = RunSendOrStart(*start, sent.name, sent.data, once, handler is None)
+        try:
+            started = await gateway.send_or_start(function, body)
+        except ConflictError:
+            if handler is None:
+                raise
+            with suppress(NotFoundError):  # After the restart, no worker would see the failure.
+                await start_handler(gateway, handler, start.run)
+            started = await gateway.send_or_start(function, body._replace(restarts_failed=True))
+        codec = result_codec(function)
+        return Run(gateway, start.run, codec, existed=started.existed, is_strict=strict)
 
     @overload
     async def call(

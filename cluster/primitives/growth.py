@@ -55,7 +55,7 @@ _IMPORTS: Final = frozenset([each.code for each in TRANSFER_OPERATIONS if each.i
 _DATA: Final = (
     *(kv.INCR, kv.JSON_SET, queue.ENQUEUE, queue.ENQUEUE_BATCH, stream.STREAM_APPEND),
     *(stream.STREAM_APPEND_KEYED, kv.INCR_TTL, run_ops.START, runs.ORIGIN_START),
-    stream.STREAM_APPEND_IF,
+    *(stream.STREAM_APPEND_IF, run_ops.SEND_OR_START),
     *_IMPORTS,
 )
 _WORK: Final = (stream.STREAM_CREATE, run_ops.REPORT, run_ops.SEND, run_ops.SEND_ONCE, run_ops.HEAR)

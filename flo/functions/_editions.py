@@ -25,6 +25,8 @@ class WorkerPolicy(NamedTuple):
     """No attempt begins while timed-out code of its run or its concurrency key still runs."""
     reads_own_writes: bool = False
     """Steps, calls and checkpoints wait for the delivery of earlier outbox writes."""
+    skips_invalid: bool = False
+    """A wait skips a message or event of the wrong type, unless the code catches that error."""
 
     # Options of `App.function`:
     keep_failed_ms: int = 0
@@ -58,6 +60,7 @@ _EDITIONS = {
             delays_after_crashes=True,
             waits_for_timed_out=True,
             reads_own_writes=True,
+            skips_invalid=True,
         ),
         {
             # The backoffs add up to about an hour.

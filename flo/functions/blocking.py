@@ -556,7 +556,7 @@ class Context:
         """Suspends the run until it has a message from `Run.send` or `ctx.send`.
 
         A wait that is cancelled, as by `first`, consumes no message. If the run ends with unread
-        messages, its worker usually logs their number.
+        messages, its history notes their number.
 
         Args:
             name: The message's name.
@@ -569,7 +569,7 @@ class Context:
 
         Raises:
             WaitTimeoutError: The wait timed out, and there is no `default`.
-            StepError: The data does not match `kind`.
+            StepError: The data does not match `kind`. Edition 2 skips it unless this is caught.
 
         Example:
             def ask(ctx: Context) -> bool:
@@ -636,7 +636,7 @@ class Context:
 
         Raises:
             WaitTimeoutError: The wait timed out, and there is no `default`.
-            StepError: The data does not match `kind`.
+            StepError: The data does not match `kind`. Edition 2 skips it unless this is caught.
 
         Example:
             def paid(ctx: Context, order: int) -> int:
@@ -693,7 +693,7 @@ class Context:
 
         Raises:
             WaitTimeoutError: The wait timed out, and there is no `default`.
-            StepError: The data does not match `kind`.
+            StepError: The data does not match `kind`. Edition 2 skips it unless this is caught.
 
         Example:
             def decided(ctx: Context, order: int) -> bool:
@@ -719,7 +719,8 @@ class Context:
     def continue_as_new(self, value: object = None) -> NoReturn:
         """Restarts the run with a new input, discarding its steps and compensations.
 
-        The run keeps its id, key, callers, deadline and unread messages. The call does not return.
+        The run keeps its id, key, callers, deadline and unread messages, and with `early_events`
+        its unread events. The call does not return.
 
         Args:
             value: The new input.

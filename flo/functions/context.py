@@ -443,7 +443,8 @@ class Context:
         return Run(self._replay.host.gateway, id_of(run_id), result_codec(function))
 
     async def send(self, run: Run[Any] | str, name: str, value: object = None) -> None:
-        """Sends a message to a run, exactly once. It is dropped if that run has ended.
+        """Sends a message to a run, exactly once. If that run has ended or is full, the message
+        is dropped, which its history notes.
 
         Args:
             run: The receiving run, or its id.
@@ -584,7 +585,7 @@ class Context:
         """Suspends the run until it has a message from `Run.send` or `ctx.send`.
 
         A wait that is cancelled, as by `first`, consumes no message. If the run ends with unread
-        messages, its worker usually logs their number.
+        messages, its history notes their number.
 
         Args:
             name: The message's name.
@@ -597,7 +598,7 @@ class Context:
 
         Raises:
             WaitTimeoutError: The wait timed out, and there is no `default`.
-            StepError: The data does not match `kind`.
+            StepError: The data does not match `kind`. Edition 2 skips it unless this is caught.
 
         Example:
             async def ask(ctx: Context) -> bool:
@@ -665,7 +666,7 @@ class Context:
 
         Raises:
             WaitTimeoutError: The wait timed out, and there is no `default`.
-            StepError: The data does not match `kind`.
+            StepError: The data does not match `kind`. Edition 2 skips it unless this is caught.
 
         Example:
             async def paid(ctx: Context, order: int) -> int:
@@ -718,7 +719,7 @@ class Context:
 
         Raises:
             WaitTimeoutError: The wait timed out, and there is no `default`.
-            StepError: The data does not match `kind`.
+            StepError: The data does not match `kind`. Edition 2 skips it unless this is caught.
 
         Example:
             async def decided(ctx: Context, order: int) -> bool:
@@ -761,7 +762,8 @@ class Context:
     def continue_as_new(self, value: object = None) -> NoReturn:
         """Restarts the run with a new input, discarding its steps and compensations.
 
-        The run keeps its id, key, callers, deadline and unread messages. The call does not return.
+        The run keeps its id, key, callers, deadline and unread messages, and with `early_events`
+        its unread events. The call does not return.
 
         Args:
             value: The new input.

@@ -65,8 +65,9 @@ class UnsentMessage(NamedTuple):
 
     @property
     def is_of_outbox(self) -> bool:
-        """Whether it is a write of `Outbox`, and not a message or an event."""
-        return self.name.startswith(("kv.", "queue.", "stream.")) or isinstance(self.post, RunStart)
+        """Whether it is a write of `Outbox` or a message to a run, and not an event."""
+        is_named = self.name.startswith(("kv.", "queue.", "stream.", "send "))
+        return is_named or isinstance(self.post, RunStart)
 
     def of(self, *given: object) -> "UnsentMessage":
         return self._replace(given=given)

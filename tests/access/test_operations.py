@@ -44,7 +44,7 @@ NEEDS = {
         redis.await cluster.export queue.usage namespace.usage""",
     "write": """kv.put kv.delete kv.incr kv.json_set kv.json_delete kv.txn_begin kv.txn_commit
         kv.txn_rollback kv.expire kv.persist kv.commit kv.txn_commit_posts kv.delete_prefix
-        kv.commit_if kv.txn_claim_outbox run.publish
+        kv.commit_if kv.txn_claim_outbox run.publish run.send_or_start
         stream.append stream.append_keyed kv.incr_ttl stream.append_if
         stream.trim stream.create stream.alter stream.group_create stream.group_join
         stream.group_leave stream.group_read stream.group_ack stream.group_claim stream.group_nack
@@ -104,6 +104,7 @@ FIELDS = {
     "routing_key": b"x",
 }
 OF_OPERATION = {
+    "run.send_or_start": {"labels": (), "headers": (), "restarts_failed": True},
     "run.search": {"labels": (), "detailed": False, "tags": (b"x",)},
     "stream.append_keyed": {"records": (KeyedItem(b"x"),)},
     "stream.append_if": {"records": (KeyedItem(b"x"),), "last_id": StreamId(0, 0)},

@@ -14,7 +14,7 @@ from flo.wire.messages.engine_terms import ANNOUNCE
 from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.run_cache import CACHE_MARK, CACHED, encode_suspension
-from flo.wire.messages.run_messages import RunSendOnce
+from flo.wire.messages.run_messages import RunSendOnce, RunSendOrStart
 from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.messages.run_sagas import COMPENSATES
 from flo.wire.messages.run_tags import TAGS_HEADER
@@ -149,6 +149,9 @@ class Requests(Random):
 
     def any_send(self):
         message = self.send()
+        if self.flag():
+            start = self.start()._replace(namespace=message.namespace, run=message.run, input=b"1")
+            return RunSendOrStart(*start, message.name, message.data, self.pick(b"", b"k"), True)
         return self.pick(
             message, RunSendOnce(*message, self.pick(b"k", b"\xff" * terms.KEY_BYTES_MAX))
         )

@@ -10,7 +10,7 @@ from flo.wire.messages import action, engine, run, workflow
 from flo.wire.messages.kv_ranges import KvRangesRead
 from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.redis import RedisBlockingPop, RedisBlockingRead, RedisRead, RedisWrite
-from flo.wire.messages.run_messages import RunSendOnce
+from flo.wire.messages.run_messages import RunSendOnce, RunSendOrStart
 from flo.wire.messages.run_output import RunOutputAppend, RunOutputRead
 from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
 from flo.wire.messages.run_tags import RunSearch
@@ -124,6 +124,9 @@ RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
     ),
     run.RunSendSignal: _SEND,
     RunSendOnce: st.builds(RunSendOnce, NS, RUN, NAME, DATA, NAME),
+    RunSendOrStart: st.builds(
+        lambda start, *sent: RunSendOrStart(*start, *sent), _START, NAME, DATA, NAME, FLAG
+    ),
     run.RunControl: _ORDER,
     run.RunGet: st.builds(run.RunGet, NS, RUN, maybe(STEP), FLAG, maybe(U64), WAIT),
     run.RunAwait: st.builds(run.RunAwait, NS, RUN, WAIT),

@@ -25,7 +25,7 @@ from cluster.state.store import ReadTransaction, Table
 from flo.wire.messages.run import bytes_of_origin
 from flo.wire.messages.run_edits import EDITED, bytes_of_edited
 from flo.wire.messages.run_tags import tags_in
-from flo.wire.run_terms import HISTORY_MAX, TIMELINE_MAX
+from flo.wire.run_terms import EVENT_CURSORS, HISTORY_MAX, TIMELINE_MAX
 
 
 def keys_of(txn: ReadTransaction, table: Table) -> list[bytes]:
@@ -128,7 +128,7 @@ def _audit_run(txn: ReadTransaction, run: Run) -> None:
     edits = [detail for kind, detail, _ in found(rows.NOTE).values() if kind == EDITED]
     data += sum(map(bytes_of_edited, edits))
     assert run.nbytes == data + sum(map(steps.bytes_of_step, stored.values()))
-    notes = [row for row in found(rows.NOTE).values() if row[0] != EDITED]
+    notes = [row for row in found(rows.NOTE).values() if row[0] not in (EDITED, EVENT_CURSORS)]
     assert len(notes) <= (HISTORY_MAX if run.by_engine else TIMELINE_MAX)
     memo = (rows.get(txn, run, rows.MEMO) or (b"",))[0]
     assert run.memo_bytes == len(memo)

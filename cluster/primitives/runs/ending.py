@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import UNREAD_INPUT
 from cluster.primitives.runs import (
     event_listeners,
     flow_control,
@@ -16,7 +17,7 @@ from cluster.primitives.runs.hints import FAILURES_MIN
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import ENDED, fence, function_of, move, note, save
 from cluster.primitives.runs.record import COMPLETED, FAILED, TIMED_OUT, Run
-from cluster.primitives.runs.refusals import state_name
+from cluster.primitives.runs.refusals import shown, state_name
 from cluster.primitives.runs.steps import DONE, end_first_wait
 from flo.wire.messages.run_ids import ID_BYTES
 from flo.wire.messages.run_sagas import RUNNING, UNFINISHED
@@ -52,6 +53,10 @@ def finish(context: Context, run: Run, state: int, output: bytes, outcome: bytes
     if run.rollback == RUNNING or (run.rollback and rollbacks.not_undone(context.txn, run)):
         run.rollback, run.restarts = UNFINISHED, False
         context.hints.add(run)
+    if run.messages and not run.by_engine and context.level >= UNREAD_INPUT:
+        name, _ = rows.need(context.txn, run, rows.first(context.txn, run, rows.MESSAGE))
+        text = b"messages left at the run's end: %d, such as %b" % (run.messages, shown(name))
+        note(context, run, b"unread", text)
     if state == COMPLETED:
         rows.put(context.txn, run, rows.END, (output, outcome or _SUCCESS, b""))
     else:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
-from cluster.levels import ORIGINS
+from cluster.levels import ORIGINS, UNREAD_INPUT
 from cluster.primitives.runs import (
     event_listeners,
     message_keys,
@@ -21,7 +21,7 @@ from cluster.primitives.runs.moves import enlarge, note, save
 from cluster.primitives.runs.record import CANCELLED, Run, find_run
 from cluster.primitives.stored_texts import NO_CALLER
 from cluster.state.commands import ARGUMENTS_AT, STATUS_AT
-from flo.wire.run_terms import DATA_BYTES_MAX, StepStatus
+from flo.wire.run_terms import DATA_BYTES_MAX, RUN_BYTES_MAX, SKIPPED, StepStatus
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -41,8 +41,11 @@ def send(context: Context, command: Fields, *, is_posted: bool = False) -> Resul
         return refusals.not_now(run, b"it receives no more messages")
     receiver = steps.find_receiver(context.txn, run, name)
     error = refusals.excess(run, len(data), messages=1 if receiver is None else 0)
+    may_fill = receiver is None and run.size_class and context.level >= UNREAD_INPUT
+    if may_fill and not error and refusals.excess(run, len(data) + RUN_BYTES_MAX):
+        error = b"the run needs its remaining room for steps: send again when it waits for this"
     if error:
-        if is_posted:  # Its sender hears no refusal.
+        if is_posted and context.level < UNREAD_INPUT:
             overflow.fail(context, run, error)
         return refusals.out_of_range(error)
     if run.by_engine:
@@ -74,7 +77,20 @@ def send_once(context: Context, command: Fields) -> Result:
 
 
 def send_posted(context: Context, command: Fields) -> Result:
-    return send(context, command, is_posted=True)
+    """Its sender may hear no refusal, so the run notes it, once for a series."""
+    namespace, run_id, name, _ = command[ARGUMENTS_AT:]
+    result = send(context, command, is_posted=True)
+    run = find_run(context.txn, namespace, run_id) if result[STATUS_AT] else None
+    if run is not None and not run.by_engine and context.level >= UNREAD_INPUT:
+        text = b"messages named %b were dropped: %b" % (
+            refusals.shown(name),
+            cast(bytes, result[-1]),
+        )
+        last = rows.get(context.txn, run, rows.note_place(max(0, run.notes - 1)))
+        if last is None or last[rows.NOTE_DETAIL_AT] != text:
+            note(context, run, SKIPPED, text)
+            save(context, run)
+    return result
 
 
 def hear(context: Context, command: Fields) -> Result:

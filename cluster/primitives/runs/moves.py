@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import FLOW_CONTROL, HISTORY
+from cluster.levels import FLOW_CONTROL, HISTORY, UNREAD_INPUT
 from cluster.primitives.runs import lanes, rows, tags
 from cluster.primitives.runs.announcing import announce_change
 from cluster.primitives.runs.functions import (
@@ -35,6 +35,7 @@ from cluster.state.store import Table
 from cluster.state.timers import SOON, SOON_MS
 from flo.wire.messages.run_edits import EDITED
 from flo.wire.run_terms import (
+    EVENT_CURSORS,
     HISTORY_BYTES_MAX,
     HISTORY_MAX,
     NOTES_MAX,
@@ -182,18 +183,25 @@ def note_whole(context: Context, run: Run, kind: bytes, detail: bytes) -> None:
     run.notes += 1
 
 
+def has_cursors(context: Context, number: int, kind: bytes) -> bool:
+    """Whether this is the note that a round needs until its end."""
+    return number == 0 and kind == EVENT_CURSORS and context.level >= UNREAD_INPUT
+
+
 def _age_notes(context: Context, run: Run) -> None:
     """Cuts the note that leaves the latest ones, and deletes the oldest. Edits stay whole."""
     txn, place = context.txn, rows.note_place(run.notes - NOTES_MAX)
     row = rows.get(txn, run, place)
     if row is not None:
         kind, detail, at_ms = row
-        if kind != EDITED and len(detail) > HISTORY_BYTES_MAX:
+        stays = kind == EDITED or has_cursors(context, run.notes - NOTES_MAX, kind)
+        if not stays and len(detail) > HISTORY_BYTES_MAX:
             rows.put(txn, run, place, (kind, detail[:HISTORY_BYTES_MAX], at_ms))
     if run.notes >= TIMELINE_MAX:
         place = rows.note_place(run.notes - TIMELINE_MAX)
         row = rows.get(txn, run, place)
-        if row is not None and row[rows.NOTE_KIND_AT] != EDITED:
+        kind = EDITED if row is None else row[rows.NOTE_KIND_AT]
+        if kind != EDITED and not has_cursors(context, run.notes - TIMELINE_MAX, kind):
             rows.delete(txn, run, place)
 
 

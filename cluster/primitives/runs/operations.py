@@ -7,7 +7,16 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from cluster import levels
 from cluster.gate.refusals import malformed
-from cluster.levels import DEPLOYS, ENGINE, LARGE_RUNS, MESSAGE_KEYS, ORIGINS, PATTERN_WAITS, RUNS
+from cluster.levels import (
+    DEPLOYS,
+    ENGINE,
+    LARGE_RUNS,
+    MESSAGE_KEYS,
+    ORIGINS,
+    PATTERN_WAITS,
+    RUNS,
+    UNREAD_INPUT,
+)
 from cluster.primitives.operation import Operation
 from cluster.primitives.runs import (
     caching,
@@ -22,6 +31,7 @@ from cluster.primitives.runs import (
     output,
     reads,
     reporting,
+    restarting,
     starting,
     system,
     taking,
@@ -75,6 +85,10 @@ def _with_posts(context: Context, result: Result) -> Result:
 
 def _start(context: Context, command: Fields) -> Result:
     return _with_posts(context, starting.start(context, command))
+
+
+def _send_or_start(context: Context, command: Fields) -> Result:
+    return _with_posts(context, restarting.send_or_start(context, command))
 
 
 def _report(context: Context, command: Fields) -> Result:
@@ -300,6 +314,9 @@ RUN_OPERATIONS = (
     _operation(ops.SEND, shapes.SEND, shapes.REPORTED, messages.send),
     _operation(ops.SEND_ONCE, shapes.SEND_ONCE, shapes.ORDERED, messages.send_once)._replace(
         level=MESSAGE_KEYS
+    ),
+    _operation(ops.SEND_OR_START, shapes.SEND_OR_START, shapes.STARTED, _send_or_start)._replace(
+        level=UNREAD_INPUT
     ),
     _operation(ops.ORDER, shapes.ORDER, shapes.ORDERED, _order)._replace(
         cost_bytes=_ORDER_COST, needs=delivery.level_of_order

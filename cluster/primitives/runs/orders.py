@@ -75,7 +75,7 @@ def order(context: Context, command: Fields) -> Result:
     if what == RunControlAction.ROLL_BACK:
         if rollbacks.outcome_of(context.txn, run) != UNFINISHED:
             return 0, False, run.state
-        return _refuse_unsettled(context, run) or _reopen(context, run, None, rolls_back=True)
+        return refuse_unsettled(context, run) or _reopen(context, run, None, rolls_back=True)
     if what in (RunControlAction.CANCEL, RunControlAction.FORCE_CANCEL):
         return _cancel(context, run, data, is_forced=what == RunControlAction.FORCE_CANCEL)
     if what == RunControlAction.PATCH:
@@ -138,7 +138,7 @@ def _unblock(context: Context, run: Run, worker: bytes) -> Result:
     return 0, True, run.state
 
 
-def _refuse_unsettled(context: Context, run: Run) -> Result | None:
+def refuse_unsettled(context: Context, run: Run) -> Result | None:
     if not run.has_ended:
         return refusals.not_now(run, b"cancel it first, or wait for its end")
     if run.callers:
@@ -147,7 +147,7 @@ def _refuse_unsettled(context: Context, run: Run) -> Result | None:
 
 
 def _delete(context: Context, run: Run) -> Result:
-    refusal = _refuse_unsettled(context, run)
+    refusal = refuse_unsettled(context, run)
     if refusal is not None:
         return refusal
     clock.remove(context, run)
@@ -155,7 +155,7 @@ def _delete(context: Context, run: Run) -> Result:
 
 
 def _retry(context: Context, run: Run, first: int | None) -> Result:
-    refusal = _refuse_unsettled(context, run)
+    refusal = refuse_unsettled(context, run)
     if refusal is not None:
         return refusal
     if run.state == COMPLETED and first is None:
@@ -193,10 +193,19 @@ def _reopen(context: Context, run: Run, first: int | None, *, rolls_back: bool) 
     note(context, run, b"retried", error or output)
     rows.delete(txn, run, rows.END)
     rows.delete(txn, run, rows.MESSAGE_KEYS)  # Dropped steps need their messages again.
+    fence(context, run)
+    make_ready(context, run, data, labels, rolls_back=rolls_back)
+    return 0, True, run.state
+
+
+def make_ready(
+    context: Context, run: Run, data: bytes, labels: tuple[bytes, ...], *, rolls_back: bool
+) -> None:
+    """Gives an ended run a new deadline and a place in line, and saves it."""
+    txn, function = context.txn, function_of(context, run)
     run_ms = 0 if rolls_back else function.settings.run_ms
     run.run_end_ms = context.stamp_ms + run_ms if run_ms else 0
     run.failures, run.ended_ms, run.only_called = 0, 0, False
-    fence(context, run)
     if not rolls_back:
         event_listeners.add_cancellers(txn, run, function.rules, data, labels)
     if flow_control.has_lanes(context, function.rules):
@@ -207,7 +216,6 @@ def _reopen(context: Context, run: Run, first: int | None, *, rolls_back: bool) 
     else:
         move(context, run, READY)
     save(context, run)
-    return 0, True, run.state
 
 
 def _edit(context: Context, run: Run, number: int | None, data: bytes) -> Result:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import DEPLOYS, EXCUSED_LEASES, PATTERN_WAITS
+from cluster.levels import DEPLOYS, EXCUSED_LEASES, PATTERN_WAITS, UNREAD_INPUT
 from cluster.primitives.pauses import pause_ms
 from cluster.primitives.runs import (
     blocking,
@@ -15,6 +15,7 @@ from cluster.primitives.runs import (
     overflow,
     receipts,
     refusals,
+    restarting,
     rows,
     steps,
     stopping,
@@ -48,7 +49,14 @@ from cluster.state.commands import (
 from flo.wire.crc import crc32
 from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.run_sagas import encode_stop
-from flo.wire.run_terms import BLOCKED, DATA_BYTES_MAX, POSTPONED, NextRunAction, RunControlAction
+from flo.wire.run_terms import (
+    BLOCKED,
+    DATA_BYTES_MAX,
+    EVENT_CURSORS,
+    POSTPONED,
+    NextRunAction,
+    RunControlAction,
+)
 from flo.wire.runs.run_ops import ORDER, START
 
 if TYPE_CHECKING:
@@ -117,12 +125,19 @@ def report(context: Context, command: Fields) -> Result:
     if run.gate:
         flow_control.step_aside(context, run)
     save(context, run)
-    if run.restarts and run.has_ended:
-        context.posts.add(context, (ORDER, namespace, run_id, _RETRY, None, b""))
+    if (run.restarts or run.messages) and run.has_ended:
+        _begin_again(context, run)
     if stop is not None and not stop.has_begun and run.state == HELD:
         # Workers take any other state for the end of their task.
         return 0, TIMED_OUT if stop.state == TIMED_OUT else CANCELLED
     return 0, run.state
+
+
+def _begin_again(context: Context, run: Run) -> None:
+    if run.restarts:
+        context.posts.add(context, (ORDER, run.namespace, run.id, _RETRY, None, b""))
+    elif run.state == COMPLETED:
+        restarting.restart_if_unread(context, run.namespace, run.id)
 
 
 def _refuse_large_value(command: Fields) -> Result | None:
@@ -180,6 +195,8 @@ def _keep(context: Context, run: Run, command: Fields) -> None:
         rows.put(context.txn, run, rows.MEMO, (memo,))
         run.memo_bytes = len(memo)
     for kind, detail, _ in notes:
+        if kind == EVENT_CURSORS and context.level >= UNREAD_INPUT:
+            continue  # It is for the next round, which a stop may prevent.
         if kind == POSTPONED:
             context.hints.add(run)
         if kind != BLOCKED or not _blocks(context, command):
@@ -238,7 +255,7 @@ def _go_on(context: Context, run: Run, command: Fields, failed: int) -> None:
         elif amount:
             move(context, run, DELAYED, context.stamp_ms + amount)
     elif what == _CONTINUE:
-        continue_as_new(context, run, output)
+        continue_as_new(context, run, output, command[layouts.REPORT_NOTES_AT])
     elif what >= _CANCEL:
         finish(context, run, CANCELLED if what == _CANCEL else TIMED_OUT, output)
     elif not count_failure(context, run, b"failed", output) or what == _FAIL:

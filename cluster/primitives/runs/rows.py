@@ -64,6 +64,8 @@ UNSUCCESSFUL: Final = b"\x0c"
 """+ step that a retry may drop, if it has ended while the run was large: nothing"""
 MESSAGE_KEYS: Final = b"\x0d"
 """the digests of `message_keys`"""
+RESTART: Final = b"\x0e"
+"""the input of the latest SEND_OR_START; pairs of a message name and the rounds it may cause"""
 
 Row: TypeAlias = tuple[Any, ...]
 NO_END: Final[Row] = (b"", b"", b"")

@@ -16,7 +16,7 @@ from cluster.primitives.runs import (
     tags,
 )
 from cluster.primitives.runs.functions import Function, function_key
-from cluster.primitives.runs.moves import enlist, fence, save, settle_lane
+from cluster.primitives.runs.moves import enlist, fence, has_cursors, save, settle_lane
 from cluster.primitives.runs.record import DELAYED, HELD, LARGE, RAISED, READY, Run
 from cluster.state.checksum import seal
 from cluster.state.store import Table
@@ -120,7 +120,7 @@ def _write_notes(context: Context, run: Run, whole: AssembledExportedRun) -> Non
     for number, note in enumerate(whole.notes):
         if has_edits and note[0] == EDITED:
             run.nbytes += bytes_of_edited(note[1])
-        elif number < len(whole.notes) - kept:
+        elif number < len(whole.notes) - kept and not has_cursors(context, number, note[0]):
             continue
         rows.put(context.txn, run, rows.note_place(run.notes), note)
         run.notes += 1

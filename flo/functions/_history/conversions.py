@@ -15,11 +15,11 @@ from flo.functions.run_types import STATES, FunctionInfo, RunDetails, RunInfo, R
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import MARK, decode_listen
 from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import RunState, StepKind, StepStatus
+from flo.wire.run_terms import EVENT_CURSORS, RunState, StepKind, StepStatus
 
 TRACEBACK = b"traceback"
 """The kind of the note in which a worker tells where the code has failed."""
-HIDDEN_NOTES = (PAGE_NOTE, ARGUMENTS_NOTE, TRACEBACK)
+HIDDEN_NOTES = (PAGE_NOTE, ARGUMENTS_NOTE, TRACEBACK, EVENT_CURSORS)
 """Kinds that are no events of a run's history."""
 
 _LISTED = tuple(each.name for each in fields(RunInfo) if each.name not in ("traceback", "unserved"))

@@ -58,18 +58,25 @@ class EventIndex:
         """The one that was used last comes last."""
 
     async def first(
-        self, name: str, listen: EventWait, end: bytes, is_taken: Callable[[str], bool]
+        self,
+        name: str,
+        listen: EventWait,
+        end: bytes,
+        is_taken: Callable[[str, bytes], bool],
+        *,
+        was_read: Callable[[Event, bytes], bool] | None = None,
     ) -> Event | None:
-        """The oldest matching event up to `end` that is not taken, and still in the log."""
+        """The oldest matching event up to `end` that is still in the log, and that neither callback
+        rules out. Both also get its position."""
         if end <= listen.after:
             return None
         wanted = hash(listen.value)
         span = self._span(name, listen.path)
         async with span.lock, aclosing(self._hits(span, name, listen, end)) as hits:
             async for position, event_id, value in hits:
-                if value == wanted and not is_taken(event_id):
+                if value == wanted and not is_taken(event_id, position):
                     event = await self._event_at(position, name, listen)
-                    if event is not None:
+                    if event is not None and not (was_read and was_read(event, position)):
                         return event
         return None
 

@@ -24,6 +24,7 @@ from flo.wire.messages.core import Body
 from flo.wire.messages.engine import FunctionDefineWithRules
 from flo.wire.messages.engine_terms import AFTER_MARK, mark
 from flo.wire.messages.run_ids import derived_id, new_id, slot_of_id
+from flo.wire.messages.run_messages import RunSendOrStart
 from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
 from flo.wire.messages.run_tags import RunSearch, tags_in
 from flo.wire.routing import SLOT_COUNT, partition_of_slot, slot_of
@@ -210,6 +211,15 @@ class Gateway:
             raise
         await self.define(target, FunctionDefineMode.IF_ABSENT, slot)
         return cast(wire.RunStarted, await self.write(body, slot))
+
+    async def send_or_start(self, target: Target, body: RunSendOrStart) -> wire.RunStarted:
+        try:
+            return await self.start(target, cast(wire.RunStart, body))  # It has all those fields.
+        except ServerError as error:
+            if error.reason is Reason.UNKNOWN_OP:
+                remedy = "send_or_start needs a cluster at level 21: finish the upgrade to 0.19.0"
+                error.args = (remedy, *error.args[1:])
+            raise
 
     async def warn_of_unindexed_tags(self, started: wire.RunStart) -> None:
         """Asks after the first start with tags. The run exists, so no error is raised."""

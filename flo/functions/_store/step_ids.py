@@ -30,6 +30,8 @@ TIMEOUT = b"asyncio.timeout"
 """The name of the step for a durable timeout, and the kind in its id."""
 WAKE = b"@wake"
 """The sleep of a run that a full worker has suspended while it awaited something unknown."""
+SKIP = b"@skip/"
+"""With the number of a wait whose message or event had the wrong type, and was skipped."""
 EARLY_EVENTS = b"@early-events"
 """The waits that are stored after this step see the events since the run was created, each once."""
 

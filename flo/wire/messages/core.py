@@ -56,7 +56,7 @@ from flo.wire.messages.redis import (
     RedisWrite,
 )
 from flo.wire.messages.run import RunBody, RunResult
-from flo.wire.messages.run_messages import RunSendOnce
+from flo.wire.messages.run_messages import RunSendOnce, RunSendOrStart
 from flo.wire.messages.run_output import RunOutputAppend, RunOutputPage, RunOutputRead
 from flo.wire.messages.run_tags import RunSearch
 from flo.wire.messages.secret import SecretBytes, SecretDecrypt, SecretEncrypt
@@ -361,6 +361,7 @@ Body: TypeAlias = (
     | GroupBody
     | RunBody
     | RunSendOnce
+    | RunSendOrStart
     | RunSearch
     | RunOutputAppend
     | RunOutputRead

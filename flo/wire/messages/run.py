@@ -217,7 +217,8 @@ class NewStep(NamedTuple):
 
 class RunHistoryEntry(NamedTuple):
     """A line of a run's history. The server writes the kinds `failed`, `lost`, `cancelled`,
-    `paused`, `resumed`, `retried`, `continued`, `rejected`, `patched`, `edited` and `blocked`."""
+    `paused`, `resumed`, `retried`, `continued`, `rejected`, `skipped`, `unread`, `patched`,
+    `edited` and `blocked`."""
 
     kind: bytes
     detail: bytes

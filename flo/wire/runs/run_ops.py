@@ -54,6 +54,7 @@ RANGES_READ: Final = 0xF019
 TXN_CLAIM: Final = 0xF03A
 TXN_COMMIT: Final = 0xF04C
 SEND_ONCE: Final = 0xF04D
+SEND_OR_START: Final = 0xF04E
 SEARCH: Final = 0xF04F
 RULE: Final = 0xF070
 ENGINE_TAKE: Final = 0xF071
@@ -189,6 +190,9 @@ ROWS: Final[tuple[Op, ...]] = (
     packed_row(COMMIT_IF, "kv.commit_if", SLOT_WRITE, shapes.COMMIT_IF, shapes.COMMITTED),
     packed_row(RANGES_READ, "kv.ranges", SLOT_READ, shapes.RANGES_READ, shapes.RANGES),
     packed_row(TXN_CLAIM, "kv.txn_claim_outbox", TXN_END, shapes.TXN_CLAIM, shapes.CLAIMED),
+    packed_row(
+        SEND_OR_START, "run.send_or_start", _RUN_WRITE, shapes.SEND_OR_START, shapes.STARTED
+    ),
 )
 
 _NESTED: Final[dict[object, tuple[int, Any]]] = {

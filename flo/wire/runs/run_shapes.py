@@ -21,7 +21,7 @@ from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.kv import TxnCommitted
 from flo.wire.messages.kv_ranges import RANGES_MAX, KvRanges, KvRangesRead
 from flo.wire.messages.run_ids import ID_BYTES
-from flo.wire.messages.run_messages import RunSendOnce
+from flo.wire.messages.run_messages import RunSendOnce, RunSendOrStart
 from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
 from flo.wire.messages.run_sagas import steps_with_rollback
 from flo.wire.messages.run_tags import TAG_BYTES_MAX, TAGS_MAX, RunSearch
@@ -170,6 +170,14 @@ SEND: Final = NamedTupleShape(
 )
 SEND_ONCE: Final = NamedTupleShape(
     RunSendOnce, *SEND.shapes, idempotency_key=Blob(1, terms.KEY_BYTES_MAX)
+)
+SEND_OR_START: Final = NamedTupleShape(
+    RunSendOrStart,
+    *[DATA if each is LARGE_DATA else each for each in START.shapes],
+    name=_NAME,
+    data=DATA,
+    message_key=Blob(0, terms.KEY_BYTES_MAX),
+    restarts_failed=FLAG,
 )
 ORDER: Final = NamedTupleShape(
     run.RunControl,

@@ -182,7 +182,7 @@ async def test_the_index_finds_what_the_log_has(client, monkeypatch, room):
 
     async def first(start, key):
         listen = EventWait(positions[start], b"key", b"%d" % key)
-        event = await index.first("e", listen, end, lambda _: False)
+        event = await index.first("e", listen, end, lambda *_: False)
         return event and int(event.data.rpartition(b":")[2][:-1])
 
     for start in (6, 11, 0, 9, 2, 7):

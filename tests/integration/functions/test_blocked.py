@@ -199,7 +199,10 @@ async def test_a_failure_after_a_dropped_step_or_a_bad_message_ends_the_run(node
     async def new(ctx: Context) -> None:
         with pytest.raises(StepError):
             await ctx.receive("first", int)
-        await ctx.receive("second", int)
+        try:
+            await ctx.receive("second", int)
+        except StepError as error:  # Edition 2 would skip the message without this.
+            raise NonRetryableError(str(error)) from None
 
     async with node.serve(app_of(old, edition)) as worker:
         await worker.announce()

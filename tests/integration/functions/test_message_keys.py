@@ -6,7 +6,7 @@ import pytest
 
 import flo.testing
 from flo import ConflictError, Context, ServerError, ValidationError
-from flo.wire.messages.run_messages import RunSendOnce
+from flo.wire.messages.run_messages import RunSendOnce, RunSendOrStart
 from flo.wire.status import Reason
 from tests.integration.functions.kit import PATIENCE_S, serving
 
@@ -34,12 +34,14 @@ async def test_an_earlier_cluster_refuses_a_key_with_the_remedy(client, app, mon
     run = await client.start(app.function(approvals))
 
     async def refuse(_self, body, _slot):
-        assert type(body) is RunSendOnce
+        assert type(body) in (RunSendOnce, RunSendOrStart)
         raise ServerError("unknown operation", reason=Reason.UNKNOWN_OP)
 
     monkeypatch.setattr(type(client.runs._gateway), "write", refuse)
     with pytest.raises(ServerError, match="needs a cluster at level 20"):
         await run.send("approval", "first", key="1")
+    with pytest.raises(ServerError, match="level 21: finish the upgrade"):
+        await client.send_or_start("approvals", "approval", key="k")
 
 
 def test_a_test_can_give_messages_keys(app):

@@ -103,7 +103,7 @@ from flo.wire.messages.queue import (
 )
 from flo.wire.messages.redis import RedisBlockingPop, RedisBlockingRead, RedisRead, RedisWrite
 from flo.wire.messages.run_ids import derived_id, format_id, slot_of_id
-from flo.wire.messages.run_messages import RunSendOnce
+from flo.wire.messages.run_messages import RunSendOnce, RunSendOrStart
 from flo.wire.messages.run_output import RunOutputAppend, RunOutputRead
 from flo.wire.messages.run_tags import RunSearch
 from flo.wire.messages.secret import SecretDecrypt, SecretEncrypt
@@ -268,6 +268,7 @@ BODIES: dict[int, Body] = {
     0xF018: run.KvCommitIf(NS, SLOT, changes=(KvPut(NS, b"f", b"v"),)),
     0xF04B: run.KvCommitWithOutbox(NS, SLOT, changes=(KvPut(NS, b"f", b"v"),)),
     0xF04C: run.TxnCommitWithOutbox(NS, 0, ()),
+    0xF04E: RunSendOrStart(*run.RunStart(NS, RUN, b"f", b""), b"m", b"", b"k", True),
     0xF04D: RunSendOnce(NS, RUN, b"m", b"", b"k"),
     0xF04F: RunSearch(*run.RunList(NS, SLOT, b"f"), (b"t",)),
     0xF070: engine.FunctionDefineWithRules(NS, SLOT, b"f"),

@@ -60,7 +60,9 @@ def test_too_many_waits_end_the_task_and_begin_the_rollback(runs):
     roll_back(runs, task.run, b"open waits")
 
 
-def test_too_many_posted_messages_begin_the_rollback(runs):
+def test_below_level_21_too_many_posted_messages_begin_the_rollback(monkeypatch):
+    monkeypatch.setattr(small_cluster, "NEWEST", levels.UNREAD_INPUT - 1)
+    (runs := Runs()).define()
     saga, sender = runs.held(), runs.held()
     runs.report(saga, steps=(receive(b"a"),), memo=HAS_UNDOS)
     post = wire.RunSendSignal(NS, saga.run, b"other", b"1")

@@ -35,14 +35,15 @@ def test_abandoned_waits_hand_their_messages_on_in_order(runs):
     assert [step.output for step in runs.take()[0].steps] == [b"", b"", b"1", b"2", b"3"]
 
 
-def test_a_message_too_many_is_refused_or_ends_the_run(runs):
+def test_a_message_too_many_is_refused_or_dropped(runs):
     sender, run = runs.held(), runs.start()
     message = wire.RunSendSignal(NS, run, b"m", b"")
     runs.report(sender, NextRunAction.GO_ON, posts=(message,) * 1000)
     assert "1001 unread messages" in runs.ask(message).message
     assert runs.state(run) == RunState.READY
     runs.report(sender, NextRunAction.GO_ON, 2, posts=(message,))
-    assert runs.state(run) == RunState.FAILED
+    assert runs.state(run) == RunState.READY
+    assert b"1001 unread messages" in runs.get(run).notes[-1].detail
 
 
 @pytest.mark.parametrize("slot", [1, 2, 3])

@@ -47,7 +47,7 @@ def test_the_arguments_follow_the_head():
     [
         "PUBLISH",
         *("DEFINE", "RULE", "START", "REPORT", "ORDER", "HEAR", "SEND_ONCE", "TAKE", "TOUCH"),
-        *("ENGINE_TAKE", "SYSTEM_COMMIT"),
+        *("ENGINE_TAKE", "SYSTEM_COMMIT", "SEND_OR_START"),
     ],
 )
 def test_commands_of_runs_have_the_fields_of_their_requests(name):

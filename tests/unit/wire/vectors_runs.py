@@ -11,7 +11,7 @@ from flo.wire.messages.redis import (
     RedisReplies,
     RedisWrite,
 )
-from flo.wire.messages.run_messages import RunSendOnce
+from flo.wire.messages.run_messages import RunSendOnce, RunSendOrStart
 from flo.wire.messages.run_output import RunOutputAppend, RunOutputPage, RunOutputRead
 from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
 from flo.wire.messages.run_tags import RunSearch
@@ -115,6 +115,10 @@ RUNS: dict[str, tuple[Body, Result]] = {
     "run.send_once": (
         RunSendOnce(NS, RUN, b"approval", b"true", b"click-1"),
         run.RunControlResult(True, 0),
+    ),
+    "run.send_or_start": (
+        RunSendOrStart(*run.RunStart(NS, RUN, b"f", b"1"), b"approval", b"true", b"click-1", True),
+        run.RunStarted(True),
     ),
     "run.search": (
         RunSearch(NS, 3, b"f", 48, 77, 10, (b"a=1",), 99, 200, True, (b"eu", b"tenant=acme")),

@@ -20,7 +20,7 @@ from flo.exceptions import (
     WaitTimeoutError,
 )
 from flo.functions._runtime.determinism.fingerprints import mark_of_values
-from flo.functions._runtime.durable import cut_code, map_limits, refusals
+from flo.functions._runtime.durable import cut_code, lookahead, map_limits, refusals
 from flo.functions._runtime.durable.branches import current
 from flo.functions._runtime.durable.replay import Replay
 from flo.functions._runtime.interruption.time_limits import TIMEOUT_ERROR, limited
@@ -35,14 +35,22 @@ from flo.functions._store import topics
 from flo.functions._store.event_records import Event
 from flo.functions._store.gateway import Target, result_codec, verify_input
 from flo.functions._store.step_fingerprints import PAGE_STEPS, StepFingerprint
-from flo.functions._store.step_ids import REPEAT
+from flo.functions._store.step_ids import REPEAT, SKIP
 from flo.functions._store.values import Codec, cut, describe, text_of
 from flo.functions.outbox import UnsentMessage, unsent_of
 from flo.wire.messages.engine_terms import EventWait, encode_listen
-from flo.wire.messages.run import NewStep, RunStart, Step
+from flo.wire.messages.run import NewStep, RunHistoryEntry, RunStart, Step
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.run_sagas import steps_with_rollback
-from flo.wire.run_terms import LARGE_STEPS_MAX, NAME_BYTES_MAX, STEPS_MAX, StepKind, StepStatus
+from flo.wire.run_terms import (
+    HISTORY_BYTES_MAX,
+    LARGE_STEPS_MAX,
+    NAME_BYTES_MAX,
+    SKIPPED,
+    STEPS_MAX,
+    StepKind,
+    StepStatus,
+)
 from flo.wire.tuples import build
 
 if TYPE_CHECKING:
@@ -334,10 +342,7 @@ async def receive(
     replay: Replay, place: StepHeader, codec: Codec[_T], ms: int | None, default: _T
 ) -> _T:
     replay.has_received = True
-    entry = await _wait(replay, NewStep(*place, _OPEN, ms=ms))
-    if entry.step.status == StepStatus.ELAPSED and default is not NO_DEFAULT:
-        return default
-    return _outcome(replay, entry, codec, "message")
+    return (await _next_input(replay, NewStep(*place, _OPEN, ms=ms), codec, default))[1]
 
 
 async def wait_for(
@@ -352,46 +357,87 @@ async def wait_for(
 ) -> object:
     """Returns the data, or with `is_whole` the event. The report adds the position from which on
     events count."""
-    entry = await _next_event(replay, NewStep(*place, _OPEN, encode_listen(listen), ms))
-    if entry.step.status == StepStatus.ELAPSED and default is not NO_DEFAULT:
-        return default
-    data = _outcome(replay, entry, codec, "event")
-    if not is_whole:
+    new = NewStep(*place, _OPEN, encode_listen(listen), ms)
+    entry, data = await _next_input(replay, new, codec, default)
+    if not is_whole or entry.step.status != _DONE:
         return data
     event = event_of_wait(entry.step)
     version = max(event.schema_version, replay.upcasters.latest_version(event.name))
     return replace(event, data=data, schema_version=version)
 
 
-async def _next_event(replay: Replay, new: NewStep) -> JournalStepEntry:
-    """With early events, a wait that has heard what another one has taken continues in a new
-    part."""
-    journal, place, ms = replay.journal, StepHeader(*new[:3]), new.ms
-    part, until_ms = 0, None
+async def _next_input(
+    replay: Replay, new: NewStep, codec: Codec[_T], default: _T
+) -> tuple[JournalStepEntry, _T]:
+    """A wait continues in a new part after a message or event that is not for the code."""
+    place, ms, part, until_ms = StepHeader(*new[:3]), new.ms, 0, None
+    what = "event" if new.kind == StepKind.EVENT else "message"
     while True:
-        entry = journal.stored.pop(new.id, None)
-        if entry is None:
-            await replay.begin(new.id)
-            if replay.policy.early_events:
-                journal.use_early_events()
-            entry = replay.add(new)
-        since = journal.early_from
-        is_early = since is not None and (entry.number is None or entry.number > since)
-        if is_early and entry.step.status == _OPEN:
-            journal.early.unsearched[entry] = None
-        try:
-            await replay.until((entry,))
-        finally:
-            if not replay.tree.is_closed:  # Else the last report still needs it.
-                journal.early.forget(entry)
+        entry, is_free = await (_next_event if what == "event" else _next_message)(replay, new)
         ended = entry.step
-        if ended.status != _DONE or journal.early.take(ended.output) or not is_early:
-            return entry
+        if ended.status == StepStatus.ELAPSED and default is not NO_DEFAULT:
+            return entry, default
+        skip_id = b"%b%d" % (SKIP, entry.number or 0)
+        if is_free and not replay.journal.stored.pop(skip_id, None):
+            try:
+                return entry, _outcome(replay, entry, codec, what)
+            except StepError as error:
+                may_skip = replay.policy.skips_invalid and ended.status == _DONE
+                if not may_skip or replay.doubted() or lookahead.catches(replay.branch()):
+                    raise
+                _skip(replay, skip_id, error)
         part += 1
         new = new._replace(id=place.part(part).id)
         if ms is not None and isinstance(ended, Step):
             until_ms = until_ms or ended.began_ms + ms
             new = new._replace(ms=max(0, until_ms - replay.host.gateway.now_ms()))
+
+
+def _skip(replay: Replay, step_id: bytes, error: StepError) -> None:
+    text = cut(f"{error.step!r}: {error.error}", HISTORY_BYTES_MAX)
+    name = cut(f"skip {error.step}", NAME_BYTES_MAX)
+    remember(replay, StepHeader(step_id, name, StepKind.VALUE.value), text)
+    _logger.warning("run %s skips %s", format_id(replay.task.run), text_of(text))
+    # Notes are limited, in a report and in a run, which needs them for its marks.
+    if not replay.journal.notes and replay.journal.count < PAGE_STEPS:
+        replay.journal.notes = (RunHistoryEntry(SKIPPED, text),)
+
+
+async def _next_message(replay: Replay, new: NewStep) -> tuple[JournalStepEntry, bool]:
+    entry = replay.journal.stored.pop(new.id, None)
+    if entry is None:
+        await replay.begin(new.id)
+        entry = replay.add(new)
+    replay.journal.receiving.append(entry)
+    try:
+        await replay.until((entry,))
+    finally:
+        if not replay.tree.is_closed:  # Else the last report still needs it.
+            replay.journal.receiving.remove(entry)
+    return entry, True
+
+
+async def _next_event(replay: Replay, new: NewStep) -> tuple[JournalStepEntry, bool]:
+    """Also returns false if, with early events, another wait has taken what this one has heard."""
+    journal = replay.journal
+    entry = journal.stored.pop(new.id, None)
+    if entry is None:
+        await replay.begin(new.id)
+        if replay.policy.early_events:
+            journal.use_early_events()
+        entry = replay.add(new)
+    since = journal.early_from
+    is_early = since is not None and (entry.number is None or entry.number > since)
+    if is_early and entry.step.status == _OPEN:
+        journal.early.unsearched[entry] = None
+    journal.early.use(new)
+    try:
+        await replay.until((entry,))
+    finally:
+        if not replay.tree.is_closed:  # Else the last report still needs it.
+            journal.early.forget(entry)
+    ended = entry.step
+    return entry, ended.status != _DONE or journal.early.take(ended.output, new) or not is_early
 
 
 async def emit(replay: Replay, place: StepHeader, event: Event) -> str:

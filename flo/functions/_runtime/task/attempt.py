@@ -359,6 +359,8 @@ class FunctionRunAttempt:
             await self._journal.report(GO_ON)
         if self._journal.has_writes and (delay_ms := await self._journal.wait_for_writes()):
             ending = _RELEASED._replace(amount=delay_ms)
+        elif self._function._policy.early_events:
+            self._journal.notes += await self._journal.early.hand_on()
         try:
             await self._report(ending)
         except FloError as error:

@@ -41,7 +41,7 @@ _FAILED = (RunState.FAILED, RunState.TIMED_OUT)
 _logger = logging.getLogger("flo.worker")
 
 
-async def start_handler(gateway: Gateway, handler: Function[Any, Any], run: bytes) -> None:
+async def start_handler(gateway: Gateway, handler: Function[Any, Any] | str, run: bytes) -> None:
     """Does nothing unless the run has failed. Raises FloError."""
     try:
         found = await gateway.ask(wire.RunGet(gateway.namespace, run, whole=True), slot_of_id(run))
@@ -52,7 +52,7 @@ async def start_handler(gateway: Gateway, handler: Function[Any, Any], run: byte
         return
     failure = Failure(
         format_id(run),
-        handler.name.rpartition(".")[0],
+        (handler if isinstance(handler, str) else handler.name).rpartition(".")[0],
         "failed" if summary.state == RunState.FAILED else "timed_out",
         text_of(found.output or found.error),
     )

@@ -184,6 +184,7 @@ class Journal:
         "output",
         "postponement",
         "progress",
+        "receiving",
         "rollback",
         "salts",
         "stop",
@@ -278,6 +279,8 @@ class Journal:
         """By id, how many calls each has still to make. None until the code asks for a map."""
         self.early_from: int | None = None
         """The number of the step `EARLY_EVENTS`."""
+        self.receiving: list[JournalStepEntry] = []
+        """The waits for messages whose end the code has not seen."""
         self._early: EarlyEvents | None = None
         self._defaults: StoredDefaults | None = None
         self._wake: JournalStepEntry | None = None
@@ -557,6 +560,8 @@ class Journal:
     async def report(self, ending: TaskOutcome) -> None:
         """Stores what is new, in as many reports as that takes. Raises refusals, and LeaseLostError
         if a checkpoint has ended the task."""
+        while self.receiving and ending.next is NextRunAction.COMPLETE:
+            self.abandon(self.receiving.pop())  # Its message counts as unread.
         if self.early_from is not None and ending.next in _LEAVES_WAITS and not ending.blocks:
             has_found = await self._search_events()
             if has_found and ending.next is NextRunAction.WAIT:

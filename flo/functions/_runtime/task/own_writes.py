@@ -5,7 +5,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from flo.functions._store.values import text_of
-from flo.wire.messages.run import NewStep, Post, RunDetails, RunStart
+from flo.wire.messages.run import NewStep, Post, RunDetails, RunSendSignal, RunStart
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import UNDELIVERED, StepKind
 
@@ -19,7 +19,8 @@ _logger = logging.getLogger("flo.worker")
 
 
 def is_write(step: NewStep, post: Post) -> bool:
-    return step.kind == StepKind.POST and step.pooled and not isinstance(post, RunStart)
+    is_tracked = step.kind == StepKind.POST and step.pooled
+    return is_tracked and not isinstance(post, RunStart | RunSendSignal)
 
 
 async def wait(journal: "Journal", wait_s: float, now_ms: int) -> int:
