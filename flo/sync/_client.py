@@ -484,6 +484,50 @@ class FloClient:
             self._runner,
         )
 
+    def send_or_start(
+        self,
+        function: Function[In, Out] | str,
+        name: str,
+        value: object = None,
+        *,
+        key: str,
+        input: In | None = None,
+        message_key: str | None = None,
+        tags: Iterable[str] | None = None,
+    ) -> Run[Out]:
+        """Sends a message to the run with this key, and atomically starts it unless it is open.
+
+        A run that has ended, or that completes without reading the message, starts again as with
+        `ctx.continue_as_new(input)`. That replaces its steps and its result.
+
+        Args:
+            function: The function, or its name.
+            name: The message name that the run passes to `ctx.receive`.
+            value: The message's data.
+            key: The run's key, as in `start`.
+            input: The run's input, if it has to be started.
+            message_key: An idempotency key for the message, as in `Run.send`.
+            tags: The tags of a new run.
+
+        Returns:
+            The run. Its `existed` is False if this call has started it.
+
+        Raises:
+            ConflictError: The run has ended with an unfinished rollback or 1,000 unread messages.
+            ServerError: The cluster is below level 21.
+
+        Example:
+            run = client.send_or_start(greet, "question", "why", key="ada", input="Ada")
+        """
+        return Run(
+            self._runner.run(
+                self._wrapped.send_or_start(
+                    function, name, value, key=key, input=input, message_key=message_key, tags=tags
+                )
+            ),
+            self._runner,
+        )
+
     @overload
     def call(
         self,
