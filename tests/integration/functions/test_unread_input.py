@@ -8,6 +8,7 @@ import pytest
 
 import flo.sync
 import flo.testing
+from cluster.testing import EmbeddedCluster
 from flo import App, Context, Failure, NonRetryableError, StepError
 from flo.functions._store import event_cursors
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen, serving
@@ -96,6 +97,22 @@ async def test_sessions_read_all_messages_near_their_ends(node, client, app):
         await asyncio.sleep(chance.uniform(0, 0.08))
     await run.result(PATIENCE_S)
     assert read == list(range(45))
+
+
+@pytest.mark.nightly
+async def test_calls_during_a_failover_arrive_once(app):
+    function, started = app.function(asks), []
+    with EmbeddedCluster() as cluster:
+        async with cluster.client(timeout_ms=1000 * PATIENCE_S) as client:
+            for node_id in (1, 2, 3):
+                stopping = asyncio.create_task(asyncio.to_thread(cluster.stop_node, node_id))
+                while not stopping.done() and len(started) < 300 * node_id:
+                    started.append(await client.send_or_start(function, "n", 1, key="k"))
+                await stopping
+                await asyncio.to_thread(cluster.start_node, node_id)
+                await asyncio.to_thread(cluster.wait_ready)
+            assert (await started[0].status()).messages == len(started)
+    assert [run.existed for run in started].count(False) == 1
 
 
 async def test_a_message_that_an_unwatched_wait_takes_at_the_end_restarts(node, client, app):
