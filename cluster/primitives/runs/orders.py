@@ -31,6 +31,7 @@ from cluster.primitives.runs.moves import (
 from cluster.primitives.runs.record import (
     CANCELLED,
     COMPLETED,
+    FAILED,
     HELD,
     OUTSIDE,
     PACED,
@@ -186,7 +187,8 @@ def _reopen(context: Context, run: Run, first: int | None, *, rolls_back: bool) 
     output, _, error = rows.need(txn, run, rows.END)
     if rolls_back:
         drop_failed_undos(context, run)
-        stopping.add_rollback(context, run, SagaAbortState(run.state, True, error))
+        state = FAILED if run.state == COMPLETED else run.state  # No stop ends as completed.
+        stopping.add_rollback(context, run, SagaAbortState(state, True, error))
     else:
         stopping.forget(context, run)
         drop_steps(context, run, run.steps if first is None else first)

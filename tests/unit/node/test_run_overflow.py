@@ -109,3 +109,12 @@ def test_below_the_level_a_resume_only_unblocks_and_a_limit_ends_a_saga(monkeypa
     assert task.steps[1].status == StepStatus.OPEN
     runs.report(task, steps=(receive(b"a"),) * terms.WAITS_MAX)
     assert runs.state(task.run) == RunState.FAILED
+
+
+def test_a_rollback_that_a_worker_has_ended_as_completed_can_be_continued(runs):
+    task = runs.held()
+    runs.report(task, steps=(receive(b"a"),), memo=COMPENSATES)
+    runs.order(task.run, RunControlAction.CANCEL)
+    runs.report(runs.take()[0], NextRunAction.COMPLETE)
+    assert runs.order(task.run, RunControlAction.ROLL_BACK).changed
+    roll_back(runs, task.run, b"")
