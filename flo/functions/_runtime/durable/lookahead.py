@@ -37,7 +37,7 @@ def guess(branch: Branch, frame: FrameType | None) -> tuple[Branch | None, bool]
 def catches(branch: Branch) -> bool:
     """Whether the present operation stands in a block that catches `StepError`. `Exception` counts
     only in the innermost function, since wrappers and libraries catch it to pass it on."""
-    wanted = {"StepError", "FloError", "Exception"}
+    wanted = {"StepError", "FloError", "Exception", "return_exceptions"}
     for _, each in _callers(branch, currentframe()):
         if not str(each.f_globals.get("__name__")).startswith(("flo.", "asyncio.")):
             if wanted & _caught_at(each.f_code, each.f_lasti):
@@ -48,12 +48,17 @@ def catches(branch: Branch) -> bool:
 
 @lru_cache(maxsize=1024)
 def _caught_at(code: CodeType, offset: int) -> set[str]:
-    """The names in the `except` clauses and `with` lines around an instruction."""
+    """The names in the `except` clauses and `with` lines around an await, and its keywords."""
     listed = list(dis.get_instructions(code))
     table = vars(dis.Bytecode(code))["exception_entries"]
     handlers = {at: it.target for it in table for at in range(it.start, it.end)}
     tries = {it.offset for it in listed if it.opname == "PUSH_EXC_INFO"}
     around, names = set[int](), set[str]()
+    first, last, _, _ = list(code.co_positions())[offset // 2]
+    for this in listed:
+        line = this.positions.lineno if this.positions else None
+        if this.opcode in dis.hasconst and (first or 0) <= (line or -1) <= (last or 0):
+            names.update(value if type(value := code.co_consts[this.arg or 0]) is tuple else ())
     while (offset := handlers.get(offset, -1)) >= 0:
         if offset in tries:
             around.add(handlers[offset])  # The clauses of one `try` share a handler.
@@ -63,7 +68,7 @@ def _caught_at(code: CodeType, offset: int) -> set[str]:
                 takewhile(lambda it: it.opname.startswith(_OF_TYPES), listed[:at][::-1])
             )
         elif this.opname == "WITH_EXCEPT_START" and handlers.get(this.offset) in around:
-            line = this.positions and this.positions.lineno
+            line = this.positions.lineno if this.positions else None
             names |= _names(it for it in listed if it.positions and it.positions.lineno == line)
     return names
 
