@@ -203,7 +203,7 @@ class Journal:
         policy: WorkerPolicy = _FIRST_POLICY,
         rules: RunSchedulingRules = _NO_RULES,
     ) -> None:
-        self._host = host
+        self._host, self._policy = host, policy
         self.timeouts = TaskTimeouts(host, task, rules if policy.waits_for_timed_out else None)
         self.throttles_retries = rules.throttle_retries
         marks, self.memo = split_memo(task.memo)
@@ -284,7 +284,6 @@ class Journal:
         self._early: EarlyEvents | None = None
         self._defaults: StoredDefaults | None = None
         self._wake: JournalStepEntry | None = None
-        self._policy = policy
         self._priority: int | None = None
         self.progress: Progress | None = None
         """None if the run had no steps."""
