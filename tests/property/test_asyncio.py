@@ -326,6 +326,24 @@ async def test_a_full_worker_suspends_runs_that_it_cannot_judge(app, monkeypatch
 
 
 @simulated
+async def test_runs_that_share_an_event_are_searched_rarely_and_each_alone(app):
+    shared, sizes = asyncio.Event(), []
+
+    @app.function
+    async def waiter(ctx: Context) -> None:
+        await ctx.first(ctx.receive("approval"), shared.wait())
+
+    world, _ = await start(app, waiter)
+    awake = world.worker._host.awake
+    note = awake.note_search
+    awake.note_search = lambda *args: sizes.append(args[1]) or note(*args)
+    await asyncio.gather(*(world.start(waiter) for _ in range(49)))
+    await asyncio.sleep(1)
+    assert len(sizes) < len(awake) == 50
+    assert max(sizes) < 1000
+
+
+@simulated
 async def test_a_waiting_suspect_does_not_hold_up_the_next(app):
     @app.function
     async def waiter(ctx: Context) -> None:

@@ -181,7 +181,9 @@ class BranchTree:
         self.prune_timers()
         return bool(self.timers) or any(each.is_poll for each in self.timeouts)
 
-    def exposed(self, holders: Iterable[object], opaque: tuple[type, ...]) -> list[Branch]:
+    def exposed(
+        self, holders: Iterable[object], opaque: tuple[type, ...]
+    ) -> tuple[list[Branch], int]:
         unknown = list(filter(self._is_foreign, self.branches.values()))
         targets = {
             each: id(awaited_by(each.task))
@@ -190,8 +192,8 @@ class BranchTree:
         }
         code = [each.get_coro() for each in self.branches if isinstance(each, asyncio.Task)]
         owners = [*self.branches, *code, *self.timeouts, *holders]
-        found = exposed_among(targets.values(), owners, (Branch, BranchTree, *opaque))
-        return [each for each in unknown if each not in targets or targets[each] in found]
+        found, cost = exposed_among(targets.values(), owners, (Branch, BranchTree, *opaque))
+        return [each for each in unknown if each not in targets or targets[each] in found], cost
 
     def adopt_all(self) -> None:
         """For a run without exposed branches: nothing but `close` could end its tasks."""

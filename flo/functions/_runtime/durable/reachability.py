@@ -9,7 +9,7 @@ import asyncio
 import gc
 import sys
 import weakref
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Collection, Iterable
 from contextvars import Context, ContextVar
 from itertools import chain
@@ -31,22 +31,33 @@ _CONTAINERS = (list, tuple, dict, set)
 
 def exposed_among(
     targets: Collection[int], owners: Iterable[object], opaque: tuple[type, ...]
-) -> set[int]:
+) -> tuple[set[int], int]:
     """Those of these ids whose objects can be reached other than through the owners. The caller
-    must hold no reference to them. Instances of `opaque` count as outside."""
+    must hold no reference to them. Instances of `opaque` count as outside. Also returns the number
+    of examined objects."""
     objects = {id(each): each for each in owners}
     own, edges = set(objects), dict[int, list[int]]()
     most, check_at = OBJECTS_MAX + _OBJECTS_PER_OWNER * len(own), _FIRST_CHECK + 20 * len(own)
     queue, skipped, exposed = list(objects), (*_SHARED, *opaque), set(targets)
     for key in queue:
-        edges[key] = _expand(objects, key, queue, skipped)
+        is_skipped = key not in own and _leads_outside(objects[key], len(own))
+        edges[key] = [] if is_skipped else _expand(objects, key, queue, skipped)
         is_last = len(edges) == len(queue) or len(queue) > most
         if is_last or len(edges) == check_at:
             exposed -= objects.keys() - _shared(objects, edges, own)
             check_at *= 3
         if is_last or not exposed:
             break
-    return exposed
+    return exposed, len(queue)
+
+
+def _leads_outside(value: Any, owners: int) -> bool:
+    """Another task, the waiters of a shared event or lock, or a large collection."""
+    if issubclass(kind := type(value), asyncio.Task):
+        return not value.done()
+    if kind is deque:
+        return len(value) > owners
+    return kind in _CONTAINERS and len(value) > OBJECTS_MAX // 4
 
 
 def _expand(
@@ -55,8 +66,6 @@ def _expand(
     """Adds what an object refers to. It looks only at types, as a lazy proxy may run code."""
     value = objects[key]
     kind = type(value)
-    if kind in _CONTAINERS and len(value) > OBJECTS_MAX // 4:
-        return []
     referents = gc.get_referents(value)
     if kind is FunctionType:
         referents = [it for it in referents if type(it) is not dict or "__name__" not in it]

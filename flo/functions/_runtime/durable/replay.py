@@ -691,7 +691,7 @@ class Replay:
         is_held = self.failure or self.matcher.is_behind
         is_waiting = (self._waiting or tree.timeouts) and not (self._beginning or self._must_sync)
         is_due = now_s >= self._judge_at_s and not (self._ready or self.running)
-        if not (is_due and (is_held or is_waiting)) or tree.has_timers():
+        if not (is_due and (is_held or is_waiting) and self.may_search) or tree.has_timers():
             return BranchActivity.FOREIGN
         if not self.exposed():
             tree.adopt_all()
@@ -705,7 +705,15 @@ class Replay:
         self.searched_frame = None
         holders = self.matcher.forms, self.undos, *self.journal.effects.values()
         of_worker = Replay, Journal, TaskScope, WorkerRuntime, Gateway
-        return self.tree.exposed(holders, of_worker)
+        found, objects = self.tree.exposed(holders, of_worker)
+        if found:
+            self.host.awake.note_search(self.task.function, objects, self._loop.time())
+        return found
+
+    @property
+    def may_search(self) -> bool:
+        """Whether the worker has time for `exposed`."""
+        return self.host.awake.may_search(self.task.function, self._loop.time())
 
     def _is_timeout_early(self) -> bool:
         """Whether the next stored end would interrupt a branch that had come further by then."""

@@ -170,7 +170,7 @@ def store_open(replay: "Replay", *, is_suspending: bool) -> None:
     stored = len(timeouts) - len(local)
     room = ceil((WAITS_MAX - replay.open_waits + stored) / 2) - stored
     if not is_suspending:
-        _examine(replay, [each for each in local if not each.was_examined])
+        _examine(replay, [each for each in local if not each.was_examined and replay.may_search])
         local = [each for each in local if each.is_durable]
     for each in local[: max(0, room)]:
         each.store()
