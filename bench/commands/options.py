@@ -210,11 +210,12 @@ def rest_option(command: _C) -> _C:
     return seconds_option("--rest", SecondsParam(0), REST_S, text)(command)
 
 
-def check_key_bytes(keys: int, value_bytes: int) -> None:
+def check_key_bytes(keys: int, value_bytes: int, versions: int = 1) -> None:
     """The load generator keeps an encoded put for each key in memory."""
-    if keys * value_bytes > KEYS_BYTES_MAX:
+    if keys * value_bytes * versions > KEYS_BYTES_MAX:
+        size = f"{versions} versions of {value_bytes:,}" if versions > 1 else f"{value_bytes:,}"
         raise click.UsageError(
-            f"{keys:,} keys with {value_bytes:,} bytes each exceed {KEYS_BYTES_MAX >> 20} MiB: "
+            f"{keys:,} keys with {size} bytes each exceed {KEYS_BYTES_MAX >> 20} MiB: "
             "lower --keys or --value-bytes"
         )
 

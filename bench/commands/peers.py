@@ -31,8 +31,10 @@ from bench.commands.options import (
 from bench.harness.releases import NoSuchProgramError, find_program
 from bench.load import ycsb
 from bench.peers import PEERS, ComparedSystem
+from bench.peers.closed_loop import raise_file_limit
 from bench.scenarios.flo_peer import OPERATIONS, flo
 from bench.scenarios.peer_comparison import TURN_S, ComparisonCase, ComparisonPlan, run_beside
+from bench.storage.overwrites import VERSIONS
 
 _C = TypeVar("_C", bound=Callable[..., object])
 
@@ -103,7 +105,20 @@ def _operations(ctx: click.Context, param: click.Parameter, value: str) -> tuple
     type=click.IntRange(100, KEYS_MAX),
     metavar="N",
     help="Number of keys, which every system is given before the measurement. Their values may "
-    "have 256 MiB together.  [default: 100000, or as many as fit]",
+    "have 256 MiB together, with all versions.  [default: 100000, or as many as fit]",
+)
+@click.option(
+    "--connections",
+    type=click.Choice(["pipelined", "per-caller"]),
+    default="pipelined",
+    help="Whether the callers of each system share a few connections, or each has its own.",
+)
+@click.option(
+    "--history",
+    type=click.Choice(["empty", "full"]),
+    default="empty",
+    help=f"The keys' history at the start. With full, Flo and etcd get {VERSIONS['full']} versions "
+    "of each key, so that every put in Flo also removes one.",
 )
 @value_bytes_option
 @window_options
@@ -116,6 +131,8 @@ def peers(
     operations: tuple[str, ...],
     outstanding: tuple[int, ...],
     keys: int | None,
+    connections: str,
+    history: str,
     value_bytes: int,
     seconds: float,
     count: int | None,
@@ -142,7 +159,9 @@ def peers(
     """
     window = window_of(seconds, count, warmup)
     if keys is not None:
-        check_key_bytes(keys, value_bytes)
+        check_key_bytes(keys, value_bytes, VERSIONS[history])
+    if per_caller := connections == "per-caller":
+        raise_file_limit()
     source = click.get_current_context().get_parameter_source("systems")
     if release is not None and source is ParameterSource.DEFAULT:
         systems = ()
@@ -166,6 +185,7 @@ def peers(
         plan = ComparisonPlan(
             (ours, *present), cases, value_bytes, repetitions, window, directory, turn, retries
         )
+        plan = replace(plan, per_caller=per_caller, versions=VERSIONS[history])
         run_beside(replace(plan, keys=keys or plan.keys), complain, partial(keep, json))
 
 

@@ -108,11 +108,13 @@ async def run_load(
     window: MeasurementWindow,
     cpu_seconds: "Callable[[], float]",
     entrance: ConnectOptions = PLAIN,
+    per_caller: bool = False,
 ) -> WindowResult:
     """Keeps `outstanding` requests running during the window.
 
     `cpu_seconds` tells the CPU time of the servers so far. `leaders` maps partitions to the node to
     send to; without it every node gets any key. ConnectionError when a node closes its connection.
+    With `per_caller` each outstanding request has a connection, and otherwise each node.
     """
     rng = Random(outstanding)
     sample = WindowResult()
@@ -121,10 +123,10 @@ async def run_load(
         for node, share in shares(workload, list(addresses), leaders, outstanding).items():
             frames = _frames_of(workload, node, leaders)
             rng.shuffle(frames)
-            connection = await connect_load(
-                addresses[node], itertools.cycle(frames), sample, entrance
-            )
-            connections.append((connection, share))
+            endless = itertools.cycle(frames)
+            for depth in [1] * share if per_caller else [share]:
+                connection = await connect_load(addresses[node], endless, sample, entrance)
+                connections.append((connection, depth))
         for connection, share in connections:
             connection.start(share)
         pause = partial(_pause, [connection.lost for connection, _ in connections])

@@ -1,7 +1,7 @@
 """A closed-loop load of operations with several requests: see `bench.load.operations`.
 
 A fixed number of operations runs at a time, spread evenly over the partitions. Each uses the leader
-of its partition, or any node, over one connection per node. When it ends, the next one begins.
+of its partition, or any node, over one connection per node or caller. Then the next one begins.
 """
 
 import asyncio
@@ -202,6 +202,7 @@ async def run_dialogues(
     stock: int,
     window: MeasurementWindow,
     cpu_seconds: Callable[[], float],
+    per_caller: bool = False,
 ) -> WindowResult:
     """Keeps `outstanding` operations running during the window.
 
@@ -216,16 +217,12 @@ async def run_dialogues(
         await _fill(stage, operation, names, stock)
     sample = WindowResult()
     slots: list[OperationLoop] = []
-    async with connected(
-        stage, ConsumerConnection if isinstance(begin, ConsumeOperation) else MultiplexedConnection
-    ) as talks:
-        everywhere = list(talks.values())
+    kind = ConsumerConnection if isinstance(begin, ConsumeOperation) else MultiplexedConnection
+    nodes = {number: _node_of_caller(stage, names, number) for number in range(len(sizes))}
+    async with connected(stage, kind, nodes if per_caller else None) as talks:
         for number, size in enumerate(sizes):
             name = names[number % len(names)]
-            talk = talks[_leader(stage, name)]
-            if stage.spread:
-                # Shift by one in each round, so that every name is used at every node.
-                talk = everywhere[(number + number // len(names)) % len(everywhere)]
+            talk = talks[number if per_caller else nodes[number]]
             if isinstance(begin, ConsumeOperation):
                 cast(ConsumerConnection, talk).add(
                     ConsumerLoop(number + 1, begin, name, size, sample)
@@ -298,19 +295,32 @@ async def converse(stage: TargetCluster, name: bytes, dialogue: Dialogue) -> Non
         raise RuntimeError(f"a request for {name.decode()} was refused before the measurement")
 
 
+def _node_of_caller(stage: TargetCluster, names: list[bytes], number: int) -> int:
+    if not stage.spread:
+        return _leader(stage, names[number % len(names)])
+    # Shift by one in each round, so that every name is used at every node.
+    return sorted(stage.addresses)[(number + number // len(names)) % len(stage.addresses)]
+
+
 def _leader(stage: TargetCluster, name: bytes) -> int:
     return stage.leaders[partition_of(stage.space.namespace, name, len(stage.leaders))]
 
 
 @asynccontextmanager
 async def connected(
-    stage: TargetCluster, kind: type[MultiplexedConnection] = MultiplexedConnection
+    stage: TargetCluster,
+    kind: type[MultiplexedConnection] = MultiplexedConnection,
+    callers: dict[int, int] | None = None,
 ) -> AsyncGenerator[dict[int, MultiplexedConnection]]:
-    """A connection to each node that operations talk to, or that leads."""
+    """A connection to each node that operations talk to, or that leads.
+
+    If `callers` maps callers to their nodes, there is one for each caller instead.
+    """
+    nodes = sorted(stage.addresses if stage.spread else set(stage.leaders.values()))
     talks: dict[int, MultiplexedConnection] = {}
     try:
-        for node in sorted(stage.addresses if stage.spread else set(stage.leaders.values())):
-            talks[node] = await stage.entrance.connect(kind, stage.addresses[node])
+        for key, node in (callers or {node: node for node in nodes}).items():
+            talks[key] = await stage.entrance.connect(kind, stage.addresses[node])
         yield talks
     finally:
         for talk in talks.values():

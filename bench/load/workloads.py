@@ -75,6 +75,8 @@ class WorkloadSpec(NamedTuple):
     """One of WORKLOADS."""
     clients: Clients
     outstanding: int
+    per_caller: bool = False
+    """Whether each caller has a connection of its own."""
 
 
 class _SingleRequestOperation(NamedTuple):
@@ -150,6 +152,7 @@ class WorkloadRunner:
             workload,
             leaders=await self._cluster.leaders() if target.clients == "leaders" else None,
             outstanding=target.outstanding,
+            per_caller=target.per_caller,
             window=window,
             cpu_seconds=self._cluster.cpu_seconds,
             entrance=self._cluster.entrance,
@@ -171,6 +174,7 @@ class WorkloadRunner:
             await self._stage(spread=target.clients == "spread"),
             operation,
             outstanding=target.outstanding,
+            per_caller=target.per_caller,
             stock=stock * min(operation.size, 4),
             window=window,
             cpu_seconds=self._cluster.cpu_seconds,

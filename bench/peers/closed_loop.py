@@ -7,6 +7,7 @@ when one ends.
 
 import asyncio
 import itertools
+import resource
 from collections.abc import Callable, Iterator, Sequence
 from random import Random
 from typing import TypeVar, cast
@@ -81,6 +82,12 @@ def forever(requests: Sequence[_RequestT], seed: int) -> Iterator[_RequestT]:
     shuffled = list(requests)
     Random(seed).shuffle(shuffled)
     return itertools.cycle(shuffled)
+
+
+def raise_file_limit() -> None:
+    """Allows many connections, also to the servers that are started afterwards."""
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (min(most, 1 << 16), most))
 
 
 async def connect(port: int, makes: Sequence[Callable[[], _LinkT]]) -> list[_LinkT]:

@@ -70,24 +70,17 @@ class EtcdCluster:
         if operation in ycsb.WORKLOADS:
             return await self._mixed(operation, load)
         method, bodies = _requests(operation, load)
-        requests = list(map(message, bodies))
-        sample = WindowResult()
-        links = await connect(
-            self.leader_port(),
-            [
-                partial(GrpcConnection, sample, forever(requests, seed), method)
-                for seed in range(min(_LINKS, load.outstanding))
-            ],
-        )
+        requests = forever(list(map(message, bodies)), seed=0)
+        make = partial(GrpcConnection, WindowResult(), requests, method)
+        links = await connect(self.leader_port(), [make] * load.connections(_LINKS))
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
     async def _mixed(self, workload: str, load: LoadParameters) -> WindowResult:
-        count = min(_LINKS, load.outstanding)
+        count = 1 if load.per_caller else min(_LINKS, load.outstanding)
         operations = ycsb.draw_operations(workload, load.key_count)
         loop = MixedLoop(operations, partial(etcd_request, count, load.value))
-        make = partial(EtcdMixedConnection, loop, load.value_bytes)
-        links = await connect(self.leader_port(), [make] * count)
-        return await drive_mixed(loop, links, load.outstanding, load.window, self.cpu_seconds)
+        ports = [self.leader_port()] * count
+        return await drive_mixed(loop, EtcdMixedConnection, ports, load, self.cpu_seconds)
 
     def leader_port(self) -> int:
         """Waits until there is a leader. Raises StartError."""
@@ -101,13 +94,14 @@ class EtcdCluster:
         raise StartError("etcd: no leader within 30 s")
 
     async def _load(self, load: LoadParameters) -> None:
-        """Puts every key once."""
+        """Puts all versions of every key."""
         if self._loaded_bytes == load.value_bytes:
             return
         size = max(1, min(_PUTS_AT_ONCE, _PUTS_BYTES // max(1, load.value_bytes)))
         value = load.value
         puts = [(key, value) for key in load.keys]
         requests = [message(puts_request(puts[at : at + size])) for at in range(0, len(puts), size)]
+        requests *= load.versions
         make = partial(GrpcConnection, WindowResult(), iter(requests), GrpcMethod(_TXN))
         links = await connect(self.leader_port(), [make])
         await send_all(links, len(requests), _PRELOAD_OUTSTANDING, load.tell)

@@ -7,12 +7,14 @@ than its share. The steps of an operation follow each other, and it has one late
 import functools
 import time
 from collections.abc import Callable, Iterable, Sequence
-from itertools import cycle, islice
+from copy import copy
+from itertools import cycle, islice, product
 from typing import NamedTuple, Protocol
 
-from bench.load.window import MeasurementWindow, WindowResult, measure
+from bench.load.window import WindowResult, measure
 from bench.load.ycsb import DrawnOperation, Step
-from bench.peers.closed_loop import BenchConnection, close, watch
+from bench.peers.closed_loop import BenchConnection, close, connect, watch
+from bench.peers.peer import LoadParameters
 
 
 class EncodedRequest(NamedTuple):
@@ -53,6 +55,12 @@ class MixedLoop:
         self.sample = WindowResult()
         self.links: list[CallSender] = []
 
+    def for_client(self) -> "MixedLoop":
+        """A loop with connections of its own, which shares the sequence and the sample."""
+        loop = copy(self)
+        loop.links = []
+        return loop
+
     def begin(self, count: int) -> None:
         self._send([], count, time.perf_counter())
 
@@ -79,14 +87,19 @@ class MixedLoop:
 
 async def drive_mixed(
     loop: MixedLoop,
-    links: Sequence[BenchConnection],
-    outstanding: int,
-    window: MeasurementWindow,
+    make: Callable[[MixedLoop, int], BenchConnection],
+    ports: Sequence[int],
+    load: LoadParameters,
     cpu_seconds: Callable[[], float],
 ) -> WindowResult:
-    """As `closed_loop.drive`, with the connections of `loop`."""
+    """As `closed_loop.drive`. Each caller connects to all `ports`, or one client does for all."""
+    clients = [loop.for_client() for _ in range(load.connections(1))]
+    links: list[BenchConnection] = []
     try:
-        loop.begin(outstanding)
-        return await measure(loop.sample, window, cpu_seconds, functools.partial(watch, links))
+        for client, port in product(clients, ports):
+            links += await connect(port, [functools.partial(make, client, load.value_bytes)])
+        for client in clients:
+            client.begin(load.outstanding // len(clients))
+        return await measure(loop.sample, load.window, cpu_seconds, functools.partial(watch, links))
     finally:
         await close(links)

@@ -13,7 +13,6 @@ from typing import cast
 
 from bench.harness.local_cluster import free_ports
 from bench.harness.servers import ServerProcesses, StartError
-from bench.load.consumers import batch_sizes
 from bench.load.window import WindowResult
 from bench.peers.certificate import write_certificate
 from bench.peers.closed_loop import BenchConnection, close, connect, drive, forever, send_all
@@ -117,11 +116,8 @@ class NatsCluster:
     async def _requests(
         self, stream: str, requests: Sequence[Request], load: LoadParameters
     ) -> WindowResult:
-        count = min(load.outstanding, _LINKS_FOR_MANY if load.outstanding > _MANY else _LINKS)
-        sample = WindowResult()
-        makes = [
-            partial(NatsRequestConnection, sample, forever(requests, seed)) for seed in range(count)
-        ]
+        count = load.connections(_LINKS_FOR_MANY if load.outstanding > _MANY else _LINKS)
+        makes = [partial(NatsRequestConnection, WindowResult(), forever(requests, seed=0))] * count
         async with self._control() as control:
             port = await self._leader_port(control, f"STREAM.INFO.{stream}")
         links = await connect(port, makes)
@@ -146,7 +142,8 @@ class NatsCluster:
             port = await self._leader_port(control, f"CONSUMER.INFO.{_STREAM}.{_CONSUMER}")
         sample = WindowResult()
         make = partial(link, sample, f"{_STREAM}.{_CONSUMER}".encode())
-        links = await connect(port, [make] * len(batch_sizes(load.outstanding)))
+        count = load.consumer_connections(singly=link is not NatsBatchPullConnection)
+        links = await connect(port, [make] * count)
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
     async def _load(self, load: LoadParameters) -> None:

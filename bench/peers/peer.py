@@ -9,6 +9,7 @@ from pathlib import Path
 from random import Random
 from typing import NamedTuple, Protocol
 
+from bench.load.consumers import batch_sizes
 from bench.load.frames import key_of
 from bench.load.multi_request import RanDryError
 from bench.load.rows import Clients
@@ -31,6 +32,19 @@ class LoadParameters(NamedTuple):
     """Number of keys, reduced if large values would not fit."""
     tell: Callable[[str], None] = lambda _text: None
     """Gets the progress of the preparation."""
+    per_caller: bool = False
+    """Whether each caller has a connection of its own. Otherwise they share a few."""
+    versions: int = 1
+    """How often each key is written in advance, in the systems that keep a history."""
+
+    def connections(self, shared: int) -> int:
+        """How many to open, for a system whose callers would share at most `shared`."""
+        return self.outstanding if self.per_caller else min(self.outstanding, shared)
+
+    def consumer_connections(self, *, singly: bool) -> int:
+        """A consumer of batches is one caller, and never shares its connection."""
+        consumers = len(batch_sizes(self.outstanding))
+        return self.connections(consumers) if singly else consumers
 
     @property
     def value(self) -> bytes:
@@ -39,7 +53,7 @@ class LoadParameters(NamedTuple):
 
     @property
     def key_count(self) -> int:
-        return min(self.keys_max, KEYS_BYTES_MAX // max(1, self.value_bytes))
+        return min(self.keys_max, KEYS_BYTES_MAX // max(1, self.value_bytes * self.versions))
 
     @property
     def keys(self) -> list[bytes]:

@@ -11,7 +11,6 @@ from pathlib import Path
 
 from bench.harness.local_cluster import free_ports
 from bench.harness.servers import ServerProcesses, StartError
-from bench.load.consumers import batch_sizes
 from bench.load.window import WindowResult
 from bench.peers import amqp
 from bench.peers.amqp_links import (
@@ -90,7 +89,7 @@ class RabbitCluster:
         sample = WindowResult()
         message = amqp.publication(_QUEUE, load.value, FRAME_BYTES_MAX)
         make = partial(AmqpPublisherConnection, sample, repeat(message))
-        links = await connect(self._ports[0], [make] * _links(load.outstanding))
+        links = await connect(self._ports[0], [make] * _links(load))
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
     async def _dequeue(self, load: LoadParameters, stock: int, *, singly: bool) -> WindowResult:
@@ -101,7 +100,7 @@ class RabbitCluster:
         make = partial(
             AmqpConsumerConnection, WindowResult(), _QUEUE, RemainingMessages(stock), singly=singly
         )
-        links = await connect(self._ports[0], [make] * len(batch_sizes(load.outstanding)))
+        links = await connect(self._ports[0], [make] * load.consumer_connections(singly=singly))
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
     async def _declare(self) -> None:
@@ -185,8 +184,8 @@ def _tls_arguments(directory: Path) -> str:
     return f"-proto_dist inet_tls -ssl_dist_optfile {options}"
 
 
-def _links(outstanding: int) -> int:
-    return min(outstanding, _LINKS_FOR_MANY if outstanding > _MANY else _LINKS)
+def _links(load: LoadParameters) -> int:
+    return load.connections(_LINKS_FOR_MANY if load.outstanding > _MANY else _LINKS)
 
 
 def _name(number: int) -> str:

@@ -71,13 +71,9 @@ class RedisNode:
             await self._load(load)
         else:
             await self._send_all([encode(b"DEL", _LIST, _STREAM)])
-        sample = WindowResult()
-        commands = _commands(operation, load)
-        makes = [
-            partial(RedisCommandConnection, sample, forever(commands, seed))
-            for seed in range(_links(load.outstanding))
-        ]
-        return await self._drive(makes, load)
+        commands = forever(_commands(operation, load), seed=0)
+        make = partial(RedisCommandConnection, WindowResult(), commands)
+        return await self._drive([make] * _links(load), load)
 
     async def _dequeue(self, load: LoadParameters, stock: int) -> WindowResult:
         size = _fill_size(load)
@@ -86,7 +82,7 @@ class RedisNode:
         pop = partial(
             RedisCommandConnection, WindowResult(), repeat(encode(b"RPOP", _LIST)), takes=True
         )
-        return await self._drive([pop] * _links(load.outstanding), load)
+        return await self._drive([pop] * _links(load), load)
 
     async def _group(self, load: LoadParameters, stock: int) -> WindowResult:
         add = encode(b"XADD", _STREAM, b"*", b"f", load.value)
@@ -96,7 +92,7 @@ class RedisNode:
         await self._send_all([add] * stock, _FILL_OUTSTANDING * size)
         await self._send_all([create])
         make = partial(RedisConsumerConnection, WindowResult(), _STREAM, _GROUP)
-        return await self._drive([make] * _links(load.outstanding), load)
+        return await self._drive([make] * _links(load), load)
 
     async def _load(self, load: LoadParameters) -> None:
         """Sets every key once."""
@@ -130,8 +126,8 @@ def _commands(operation: str, load: LoadParameters) -> list[bytes]:
     return [encode(b"XADD", _STREAM, b"*", b"f", value)]
 
 
-def _links(outstanding: int) -> int:
-    return min(outstanding, _LINKS_FOR_MANY if outstanding > _MANY else _LINKS)
+def _links(load: LoadParameters) -> int:
+    return load.connections(_LINKS_FOR_MANY if load.outstanding > _MANY else _LINKS)
 
 
 def _fill_size(load: LoadParameters) -> int:

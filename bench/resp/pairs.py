@@ -1,6 +1,5 @@
 """Operations of two commands: an element through a list, and a lock that is taken and released."""
 
-import resource
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -9,7 +8,7 @@ from itertools import repeat
 from secrets import token_hex
 
 from bench.load.window import WindowResult
-from bench.peers.closed_loop import BenchConnection, LostError, connect, send_all
+from bench.peers.closed_loop import BenchConnection, LostError, connect, raise_file_limit, send_all
 from bench.peers.redis_links import RedisCommandConnection
 from bench.peers.resp import RefusedError, cut_replies, encode
 
@@ -88,8 +87,7 @@ async def list_links(
     port: int, count: int, value: bytes, *, waits: bool
 ) -> tuple[list[BenchConnection], list[BenchConnection]]:
     """Consumers, whose `begin` starts a pair, and producers. Each pair has a list of its own."""
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (min(most, 1 << 16), most))
+    raise_file_limit()
     sample, makes = WindowResult(), list[Callable[[], _ListClient]]()
     for key in _new_keys(count):
         pop, push = (encode(b"BRPOP", key, b"0"), [key, value]), (encode(b"LPUSH", key, value), 1)

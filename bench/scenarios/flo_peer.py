@@ -14,7 +14,6 @@ from bench.load.operations import OPERATIONS as OF_SEVERAL_REQUESTS
 from bench.load.rows import Clients
 from bench.load.window import WindowResult
 from bench.load.workloads import KEYS, ON_KEYS, WorkloadRunner, WorkloadSpec
-from bench.peers.closed_loop import close, connect
 from bench.peers.mixed_links import FloMixedConnection, flo_request
 from bench.peers.mixed_loop import MixedLoop, drive_mixed
 from bench.peers.peer import ComparedSystem, LoadParameters, PrefillEstimator, version_of
@@ -58,37 +57,30 @@ class FloCluster:
             self._workbench = WorkloadRunner(self._cluster, load.value_bytes, load.key_count)
         on_keys = operation in ON_KEYS or operation in ycsb.WORKLOADS
         if on_keys and not self._workbench.has_keys and self._fills_in_batches(load):
-            await fill_keys(self._cluster, load.keys, load.value, load.tell)
+            await fill_keys(self._cluster, load.keys, load.value, load.tell, load.versions)
             self._workbench.has_keys = True
         if operation in ycsb.WORKLOADS:
             await self._workbench.write_keys()
             return await self._mixed(operation, load)
-        target = WorkloadSpec(operation, self._clients, load.outstanding)
+        target = WorkloadSpec(operation, self._clients, load.outstanding, load.per_caller)
         if operation in OF_SEVERAL_REQUESTS:
             once = partial(self._workbench.sample_from, target, load.window)
             return await self._stock.take(operation, load, once)
         return await self._workbench.sample(target, load.window)
 
     async def _mixed(self, workload: str, load: LoadParameters) -> WindowResult:
-        """With one connection to each leader."""
+        """A client has one connection to each leader."""
         leaders = await self._cluster.leaders()
         nodes = sorted(set(leaders.values()))
         routes = [nodes.index(leaders[partition]) for partition in range(len(leaders))]
         operations = ycsb.draw_operations(workload, load.key_count)
         loop = MixedLoop(operations, partial(flo_request, routes, load.value))
-        make = partial(FloMixedConnection, loop, load.value_bytes)
-        links: list[FloMixedConnection] = []
-        try:
-            for node in nodes:
-                links += await connect(self._cluster.client_ports[node], [make])
-        except BaseException:
-            await close(links)
-            raise
-        return await drive_mixed(loop, links, load.outstanding, load.window, self.cpu_seconds)
+        ports = [self._cluster.client_ports[node] for node in nodes]
+        return await drive_mixed(loop, FloMixedConnection, ports, load, self.cpu_seconds)
 
     def _fills_in_batches(self, load: LoadParameters) -> bool:
         """Single puts are fast enough for few keys, and every release has them."""
-        return load.key_count > KEYS and not self._cluster.programs
+        return load.versions > 1 or (load.key_count > KEYS and not self._cluster.programs)
 
 
 def flo(

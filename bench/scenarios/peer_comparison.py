@@ -58,6 +58,9 @@ class ComparisonPlan:
     retries: int | None = None
     """See `InterleavedTimingPlan`."""
     keys: int = KEYS
+    per_caller: bool = False
+    versions: int = 1
+    """See `LoadParameters` for both."""
 
 
 class _RunningSystem:
@@ -99,7 +102,7 @@ class _Comparison:
         self._ours = systems[0].peer.name
         self._systems = {system.peer.name: system for system in systems}
         self._tell = progress.detail
-        self._prepare_s = _PREPARE_S * max(1, plan.keys / KEYS)
+        self._prepare_s = _PREPARE_S * max(1, plan.keys * plan.versions / KEYS)
         self.failures: dict[str, Exception] = {}
 
     def rows(self) -> list[ResultRow]:
@@ -191,7 +194,13 @@ class _Comparison:
     def _load(self, window: MeasurementWindow) -> LoadParameters:
         plan = self._plan
         return LoadParameters(
-            self._case.outstanding, window, plan.value_bytes, plan.keys, self._tell
+            self._case.outstanding,
+            window,
+            plan.value_bytes,
+            plan.keys,
+            self._tell,
+            plan.per_caller,
+            plan.versions,
         )
 
 

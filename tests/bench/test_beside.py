@@ -209,6 +209,7 @@ def test_flo_is_compared_with_a_second_cluster(other, tmp_path):
     ("options", "message"),
     [
         ("--release no-such-release", "no-such-release"),
+        ("--history full --keys 100000", "65 versions of 128 bytes each exceed 256 MiB"),
         ("--turn 2", "0.01<=x<=0.5"),
         ("--retries -1", "0<=x<=10000"),
         ("--systems kafka", "choose from etcd, nats, rabbitmq, redis, flo"),
