@@ -18,7 +18,7 @@ _BLOCKS = (
     *((PAGE, name, section) for name, section in SECTIONS.items()),
     (README, "headline", headline),
 )
-_CHARTED = ("put", "get", "ycsb", "redis", "interpreted")
+_CHARTED = ("callers-put", "callers-get", "callers-ycsb", "redis", "callers-interpreted")
 
 
 def check_writable(root: Path) -> None:
@@ -31,7 +31,10 @@ def check_writable(root: Path) -> None:
 def write(figures: Figures, root: Path) -> None:
     """Raises PageError and CannotDrawError."""
     write_texts(figures, root)
-    rows = [(name, cast("list[ResultRow]", figures.of(name))) for name in _CHARTED]
+    rows = [
+        (name.removeprefix("callers-"), cast("list[ResultRow]", figures.of(name)))
+        for name in _CHARTED
+    ]
     draw_ratios(rows, root / CHART)
 
 

@@ -44,7 +44,9 @@ class Part(NamedTuple):
 
 _SHORT = "--seconds 1 --repetitions 6 --warmup 0.5 --retries 6"
 _LONG = "--seconds 2 --repetitions 5 --warmup 2 --retries 4"
-"""For puts, so that each repetition has its share of the stores that follow a timer."""
+_STORES = "--seconds 5 --repetitions 5 --warmup 2 --retries 10"
+"""A repetition of two systems takes 10 s, within which a node stores and makes a checkpoint."""
+_FULL = "--history full --keys 10000"
 _ONCE = "--seconds 0.1 --repetitions 1 --warmup 0 --retries 0"
 _CONTEST_ONCE = "--seconds 0.5 --repetitions 1 --warmup 0.5 --outstanding 64"
 
@@ -60,7 +62,19 @@ def _beside(name: str, peer: str, options: str, seconds: int) -> Part:
     )
 
 
+def _callers(name: str, peer: str, options: str, seconds: int) -> Part:
+    return _beside(f"callers-{name}", peer, f"{options} --connections per-caller", seconds)
+
+
 PARTS = (
+    _callers("put", "etcd", f"put --outstanding 1,8,64 {_FULL} {_STORES}", 250),
+    _callers("get", "etcd", f"get --outstanding 1,64 {_FULL} {_SHORT}", 120),
+    _callers("interpreted", "etcd", f"put --outstanding 1,64 {_FULL} {_STORES}", 240)._replace(
+        is_compiled=False
+    ),
+    _callers("ycsb", "etcd", f"ycsb-a,ycsb-b,ycsb-f --outstanding 64 {_FULL} {_STORES}", 260),
+    _callers("queues", "rabbitmq", f"enqueue,consume --outstanding 64 {_STORES}", 170),
+    _callers("streams", "nats", f"group --outstanding 64 {_STORES}", 110),
     _beside("put", "etcd", f"put {_LONG}", 120),
     _beside("get", "etcd", f"get {_SHORT}", 80),
     _beside("interpreted", "etcd", f"put --outstanding 1,64 {_LONG}", 95)._replace(
@@ -76,9 +90,9 @@ PARTS = (
     _beside("single-records", "nats", f"group --outstanding 64 {_SHORT}", 35),
     Part(
         "redis",
-        f"bench redis --systems redis-wait --operations set,list,lock --outstanding 64 {_SHORT}",
+        f"bench redis --systems redis-wait --operations set,list,lock --outstanding 64 {_STORES}",
         _ONCE,
-        60,
+        180,
         ("redis",),
         compared=2,
     ),

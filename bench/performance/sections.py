@@ -19,17 +19,11 @@ _SETUPS = {
     "streams": "with three nodes and `sync_interval: always`",
     "redis": "with one replica, `appendfsync always`, and `WAIT 1` after each write",
 }
-_COMPARED = (
-    "put",
-    "many-keys",
-    "ycsb",
-    "get",
-    "queues",
-    "appends",
-    "streams",
-    "redis",
-    "interpreted",
+_PER_CALLER = (
+    *("callers-put", "callers-ycsb", "callers-get", "callers-queues", "callers-streams"),
+    *("redis", "callers-interpreted"),
 )
+_PIPELINED = ("put", "many-keys", "ycsb", "get", "queues", "appends", "streams", "interpreted")
 _LABELS = {
     "ycsb-a": "YCSB A",
     "ycsb-b": "YCSB B",
@@ -37,6 +31,7 @@ _LABELS = {
     "prefetch": "consume",
     "publish": "append",
     "pull": "group read and acknowledge",
+    "group": "group read and acknowledge",
     "set": "`SET`",
     "job": "jobs",
     "call": "jobs whose caller awaits the result",
@@ -66,9 +61,8 @@ class Figures(NamedTuple):
 
 def headline(figures: Figures) -> Iterator[str]:
     def pair_of(part: str) -> tuple[Row, Row]:
-        return next(
-            pair for pair in figures.pairs(part) if pair[0]["outstanding"] == _HEADLINE_OUTSTANDING
-        )
+        pairs = figures.pairs(f"callers-{part}")
+        return next(pair for pair in pairs if pair[0]["outstanding"] == _HEADLINE_OUTSTANDING)
 
     def served(part: str) -> tuple[str, str]:
         ours, theirs = pair_of(part)
@@ -85,7 +79,7 @@ def headline(figures: Figures) -> Iterator[str]:
         f"{gets[1]} times as many as etcd. Their p99 latency was {p99('put')} and {p99('get')}. "
         f"Interpreted nodes served {interpreted[0]} puts per second. Three "
         f"nodes and the load shared {figures.machine['cores']} cores, with "
-        f"{_HEADLINE_OUTSTANDING} operations in flight."
+        f"{_HEADLINE_OUTSTANDING} callers on a connection each."
     )
 
 
@@ -99,21 +93,29 @@ def _origin(figures: Figures) -> Iterator[str]:
     )
 
 
-def _peers(figures: Figures) -> Iterator[str]:
+def _compared(figures: Figures, title: str, parts: Sequence[str]) -> Iterator[str]:
     lines: list[Sequence[str]] = []
-    for part in _COMPARED:
+    for part in parts:
         for ours, theirs in figures.pairs(part):
             operation: str = ours["operation"]
             name = _LABELS.get(operation, operation)
             if part == "many-keys":
                 name += f" among {figures.settings[part]['keys']:,} keys"
-            elif part == "interpreted":
+            elif part.endswith("interpreted"):
                 name += ", interpreted"
             first = (f"{name} / {_PEERS[theirs['system']]}", str(ours["outstanding"]))
             latency = (f"{ours['p99_ms']:.1f}", _ratio(theirs, "p99_ms"))
             lines.append((*first, f"{ours['ops_s']:,.0f}", _spread(ours, theirs), *latency))
     titles = ("in flight", "Flo, per second", "throughput ratio (range)", "Flo's p99, ms")
-    yield from _table(("Flo / peer", *titles, "p99 ratio"), lines)
+    yield from _table((f"Flo / peer, {title}", *titles, "p99 ratio"), lines)
+
+
+def _peers(figures: Figures) -> Iterator[str]:
+    keys = figures.settings["callers-put"]["keys"]
+    yield f"Consumers take single items. Flo and etcd have {keys:,} keys with full histories."
+    yield from _compared(figures, "a connection per caller", _PER_CALLER)
+    yield "Pipelined callers share a few connections, and histories start empty."
+    yield from _compared(figures, "pipelined", _PIPELINED)
     equal = [theirs for _, theirs in figures.pairs("equal")]
     single = [each for row in equal for each in (row["paired"]["ops_s"] or {"reps": [0]})["reps"]]
     yield _text(
@@ -139,8 +141,8 @@ def _notes(figures: Figures) -> Iterator[str]:
     ]
     if singles:
         yield (
-            f"**Single items.** With {_HEADLINE_OUTSTANDING} consumers that take one at a time in "
-            f"both systems, Flo served {', and '.join(singles)}."
+            f"**Single items, pipelined.** With {_HEADLINE_OUTSTANDING} consumers that take one at "
+            f"a time in both systems, Flo served {', and '.join(singles)}."
         )
     for _, theirs in figures.pairs("redis")[:1]:
         yield (

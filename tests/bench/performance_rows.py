@@ -32,6 +32,12 @@ _WATCHES = {"watches": 10_000, "added_cpu_percents": [-9, 7, 37]} | dict.fromkey
 _AGENT = {"turns": 100, "cpu_ms": 0.9, "log_bytes": 1381, "grown_mib": 0.2}
 
 ROWS = {
+    "callers-put": beside("etcd", "put", ops_s=7000, loads=(1, 8, 64)),
+    "callers-get": beside("etcd", "get", ops_s=20_000),
+    "callers-interpreted": beside("etcd", "put", ops_s=3000),
+    "callers-ycsb": beside("etcd", "ycsb-a", loads=[64]),
+    "callers-queues": beside("rabbitmq", "enqueue", "consume", loads=[64]),
+    "callers-streams": beside("nats", "group", loads=[64]),
     "put": beside("etcd", "put"),
     "get": beside("etcd", "get", ops_s=70_000),
     "interpreted": beside("etcd", "put", ops_s=6000),

@@ -64,9 +64,15 @@ def clone(tmp_path, monkeypatch):
     return Clone(tmp_path, monkeypatch)
 
 
+def table_of(root, kind):
+    return re.search(rf"\| Flo / peer, {kind} (.+\n)+", (root / page.PAGE).read_text())[0]
+
+
 def check_headline(root):
     rows, p99, name = {}, {}, ""
-    for line in (root / page.PAGE).read_text().splitlines():
+    readme = " ".join((root / page.README).read_text().split())
+    kind = "pipelined" if "64 pipelined operations" in readme else "a connection per caller"
+    for line in table_of(root, kind).splitlines():
         if len(cells := [each.strip() for each in line.split("|")[1:-1]]) == 6:
             name = cells[0] or name
             rows[name, cells[1]] = cells[2], cells[3].split()[0]
@@ -79,7 +85,7 @@ def check_headline(root):
         f"{float(get_ratio):.1f} times as many as etcd. Their p99 latency was "
         f"{p99['put / etcd', '64']} and {p99['get / etcd', '64']}. "
         f"Interpreted nodes served {interpreted} puts"
-    ) in " ".join((root / page.README).read_text().split())
+    ) in readme
 
 
 def test_the_headline_of_the_readme_agrees_with_the_page():
@@ -108,6 +114,16 @@ def test_only_the_marked_text_is_replaced(clone):
         "at most 0.09 s after a kill, and 0.41 s after a freeze",
     ):
         assert expected in text
+
+
+def test_the_main_rows_and_the_headline_have_a_connection_per_caller(clone):
+    assert clone.run().exit_code == 0
+    main, pipelined = (table_of(clone.root, k) for k in ("a connection per caller", "pipelined"))
+    assert clone.read().index(main) < clone.read().index(pipelined)
+    assert "| | 8 | 875 |" in main
+    assert "lock / Redis" in main
+    assert "| | 64 | 70,000 |" in pipelined
+    assert "served 7,000 puts or 20,000 gets" in clone.read(page.README)
 
 
 def test_an_interrupted_run_resumes_with_the_part_that_was_cut_off(clone):
