@@ -103,6 +103,7 @@ nav:
       - reference/redis-commands.md
       - reference/redis-performance.md
       - reference/workflows.md
+      - reference/asyncio.md
       - reference/run-output.md
       - reference/chaos.md
       - reference/glossary.md

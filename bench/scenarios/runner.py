@@ -71,7 +71,7 @@ async def _row(
     value_bytes: int,
     progress: ProgressLine,
 ) -> ResultRow:
-    operation, clients, outstanding = target
+    operation, clients, outstanding, _ = target
     samples: list[WindowResult] = []
     for number in range(1, plan.repetitions + 1):
         progress.doing(

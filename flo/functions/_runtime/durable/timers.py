@@ -133,7 +133,7 @@ def _around_io(replay: "Replay") -> set[Timeout]:
     exposed = replay.exposed()
     tasks = {each.task for each in exposed if not each.uses_context}
     for task, branch in replay.tree.branches.items() if tasks else ():
-        if branch.timeouts and not tasks.isdisjoint(joined_by(task) or [awaited_by(task)]):
+        if branch.timeouts and tasks & {awaited_by(task), *(joined_by(task) or ())}:
             exposed.append(branch)
     return {timeout for each in exposed for timeout in each.timeouts}
 
@@ -190,7 +190,7 @@ def _routed(schedule: Callable[..., Any], origin_s: Callable[[], float]) -> Call
         branch = current.get()
         if branch is None or branch.tree.is_closed or not args[1:]:
             return schedule(*args, **options)
-        frame, tree, work = sys._getframe(1), branch.tree, partial(*args[1:])
+        frame, tree, work = sys._getframe(1), branch.tree, partial(args[1], *args[2:])
         user = timeout_user(frame)
         if is_event_loop(frame) or module_of(user or frame).startswith("flo."):
             return schedule(*args, **options)
