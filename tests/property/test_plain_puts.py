@@ -2,6 +2,7 @@
 and the same bytes."""
 
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
@@ -76,3 +77,31 @@ def test_the_shortcut_changes_nothing(seed, module, name, make, monkeypatch):
     assert not all(taken)
     monkeypatch.setattr(module, name, lambda *_: 0)
     assert short == run(seed, make)
+
+
+def run_with_changing_bounds(*, founds):
+    rng, bench, seen = Random(0), kit.Bench(), []
+    bench.rise(NEWEST, founds=founds)
+    for number, nbytes in enumerate((0, 1024, 1023, 1 << 16, 0, 4096, 1)):
+        bench.run(kit.set_history(nbytes, kit.NAMESPACE))
+        for step in range(10):
+            batch = [random_command(rng, has_bounds=False) for _ in range(8)]
+            seen += [bench.run(*batch, at_ms=30 * number + 3 * step), bench.replica.digest()]
+    return seen
+
+
+@interpreted_only("it replaces a function")
+@pytest.mark.parametrize("founds", [False, True])
+def test_the_shortcut_changes_nothing_while_history_is_switched_off_and_on(founds, monkeypatch):
+    short = run_with_changing_bounds(founds=founds)
+    monkeypatch.setattr(commands, "put_plain", lambda *_: 0)
+    assert short == run_with_changing_bounds(founds=founds)
+
+
+@interpreted_only("it replaces a function")
+def test_a_namespace_without_history_takes_the_shortcut(monkeypatch):
+    bench, store = kit.Bench(), Mock(wraps=commands.store)
+    bench.rise(NEWEST, founds=True)
+    monkeypatch.setattr(commands, "store", store)
+    bench.run(kit.set_history(0, kit.NAMESPACE), *[kit.put(b"key", b"value")] * 20)
+    assert store.call_count == 1, "only the first overwrite, which marks the key"

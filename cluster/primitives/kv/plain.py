@@ -17,7 +17,7 @@ from cluster.primitives.kv.keyspace import (
     pack_body,
     unpack_record,
 )
-from cluster.primitives.kv.retained_versions import RING, WRITES_MAX
+from cluster.primitives.kv.retained_versions import RING, UNIT_BYTES, WRITES_MAX, keeps_nothing
 from cluster.state.checksum import seal
 from cluster.state.store import Table
 from flo.wire.crc import crc32
@@ -42,16 +42,20 @@ def put_plain(context: Context, full: bytes, row: bytes | None, value: bytes) ->
     else:
         bounds = context.bounds
         limit = bounds.limit_of(full) if bounds.named else bounds.default
-        if limit is not None and (limit < RING_BYTES or not bounds.all_counted):
+        has_history = limit is None or limit >= UNIT_BYTES
+        if has_history and limit is not None and (limit < RING_BYTES or not bounds.all_counted):
             return 0
         if not HEADER_BYTES <= len(row) <= _ROW_BYTES_MAX:
             return 0
         header: tuple[int, int, int, int, int] = unpack_record(row)
         crc, version, expires_at_ms, created_ms, writes = header
-        if expires_at_ms or writes > WRITES_MAX or crc != crc32(row[CHECKSUM_BYTES:], crc32(full)):
+        is_plain = writes <= WRITES_MAX if has_history else keeps_nothing(writes)
+        if expires_at_ms or not is_plain or crc != crc32(row[CHECKSUM_BYTES:], crc32(full)):
             return 0
-        slot = digest_of(full) + SLOTS[writes % RING]
-        txn.put(_HISTORY, slot, seal(slot, pack_version(version, created_ms) + row[HEADER_BYTES:]))
+        if has_history:
+            slot = digest_of(full) + SLOTS[writes % RING]
+            earlier = pack_version(version, created_ms) + row[HEADER_BYTES:]
+            txn.put(_HISTORY, slot, seal(slot, earlier))
     context.revision = revision = context.revision + 1
     context.recent.written.add(revision, full)
     if context.listening:

@@ -58,6 +58,11 @@ class RetainedVersions(NamedTuple):
 NOTHING: Final = RetainedVersions(0, 0)
 
 
+def keeps_nothing(marked: int) -> bool:
+    """Whether the only mark in a number of writes says that the key has no earlier versions."""
+    return marked >> _NUMBER_AT == _IS_COUNTED >> _NUMBER_AT
+
+
 def excess_of(value: bytes) -> int:
     """By how much a version exceeds `UNIT_BYTES`."""
     return max(0, VERSION_BYTES + len(value) - UNIT_BYTES)
