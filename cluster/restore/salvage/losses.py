@@ -93,6 +93,8 @@ class LostRowDescriber:
             return named("keys that begin with" if is_inner else "key", full)
         if kind == b"g":
             return f"group {_text(rest[_ID + 1 :])} of {self._owner(rest)}"
+        if kind == b"o":
+            return f"the output of {self._owner(rest[-_ID:])}"
         rest = rest.replace(b"\x00a", b"\x00", 1) if kind == b"f" else rest
         return named(_OBJECTS.get(kind, "the settings of"), rest)
 
@@ -134,6 +136,9 @@ class LostRowDescriber:
         for key, _ in txn.scan(Table.RUNS, b""):
             if run := read_run(txn, key):
                 owners[run.number] = run_name(run)
+        for full, stream in scan_objects(txn, b"\x00o", b"", decode_stream):
+            owner = owners.get(full[-_ID:], "a lost run")
+            owners[stream.stream_id.to_bytes(_ID)] = f"streamed output of {owner}"
         return owners
 
 

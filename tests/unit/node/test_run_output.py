@@ -4,8 +4,12 @@ from types import SimpleNamespace
 
 from bench.chaos.loads.run_audit import keys_of
 from cluster.primitives.usage.scan import UsageScan
+from cluster.restore.salvage.losses import LostRowDescriber
+from cluster.restore.salvage.pages import LostRange
 from cluster.state.store import Table
+from cluster.storage.lmdb_trees import END
 from flo.functions._store.output import OutputReader, decode_chunk
+from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.run_output import RunOutputAppend, RunOutputRead
 from flo.wire.run_terms import NextRunAction, RunState
 from flo.wire.status import Reason
@@ -50,6 +54,18 @@ def test_output_counts_for_its_namespace_and_goes_with_its_run(runs):
     runs.advance(2)
     nbytes, records = runs.partition(1).read_applied(used)
     assert (nbytes < 1000, records) == (True, [])
+
+
+def test_a_salvage_names_the_run_of_lost_output(runs):
+    def describe(txn):
+        [key] = [key for key in keys_of(txn, Table.KV) if key.startswith(b"\x00o")]
+        holes = LostRange(Table.KV, key, None), LostRange(Table.STREAM_RECORDS, b"", END)
+        return [text for hole in holes for text in LostRowDescriber(txn).of(hole)]
+
+    runs.define()
+    publish(runs, task := runs.held(), 1, b"a")
+    texts = runs.partition(1).read_applied(describe)
+    assert [f"output of run {format_id(task.run)}" in text for text in texts] == [True, True]
 
 
 async def test_an_export_has_the_run_without_its_output(runs):
