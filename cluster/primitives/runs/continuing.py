@@ -55,14 +55,11 @@ def reset(context: Context, run: Run, data: bytes, cause: bytes, notes: rows.Row
         latest = [rows.get(txn, run, place) for place in places]
         kept = [it for it in notes if it[rows.NOTE_KIND_AT] == EVENT_CURSORS][:1] + kept
         kept += [it for it in latest if it and it[rows.NOTE_KIND_AT] == SKIPPED][-_SKIPPED_KEPT:]
+        rows.delete(txn, run, rows.UNSEEN)
     _forget(context, run)
     birth = rows.need(txn, run, rows.BIRTH)
     rows.put_birth(txn, run, (data, *birth[rows.BIRTH_LABELS_AT :]))
-    run.nbytes = len(data) + bytes_of_origin(birth[rows.ORIGIN_AT :])
-    if run.messages:
-        run.nbytes += sum(
-            [len(row[rows.MESSAGE_DATA_AT]) for _, row in rows.scan(txn, run, rows.MESSAGE)]
-        )
+    run.nbytes = len(data) + bytes_kept(context, run, birth)
     # Workers seed their random numbers with this time, so it must differ from the former one.
     run.created_ms = max(context.stamp_ms, run.created_ms + 1)
     run.attempt = run.failures = run.taken_ms = run.unseen = run.least = 0
@@ -72,6 +69,12 @@ def reset(context: Context, run: Run, data: bytes, cause: bytes, notes: rows.Row
     if rejection:
         note(context, run, REJECTED, rejection)
     return birth
+
+
+def bytes_kept(context: Context, run: Run, birth: rows.Row) -> int:
+    unread = rows.scan(context.txn, run, rows.MESSAGE) if run.messages else iter(())
+    sizes = [len(row[rows.MESSAGE_DATA_AT]) for _, row in unread]
+    return bytes_of_origin(birth[rows.ORIGIN_AT :]) + sum(sizes)
 
 
 def _forget(context: Context, run: Run) -> None:

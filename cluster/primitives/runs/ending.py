@@ -16,9 +16,9 @@ from cluster.primitives.runs import (
 from cluster.primitives.runs.hints import FAILURES_MIN
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import ENDED, fence, function_of, move, note, save
-from cluster.primitives.runs.record import COMPLETED, FAILED, TIMED_OUT, Run
+from cluster.primitives.runs.record import COMPLETED, FAILED, HELD, TIMED_OUT, Run
 from cluster.primitives.runs.refusals import shown, state_name
-from cluster.primitives.runs.steps import DONE, end_first_wait
+from cluster.primitives.runs.steps import DONE, end_first_wait, return_unseen
 from flo.wire.messages.run_ids import ID_BYTES
 from flo.wire.messages.run_sagas import RUNNING, UNFINISHED
 from flo.wire.run_terms import TEXT_BYTES_MAX, StepStatus
@@ -68,6 +68,8 @@ def finish(context: Context, run: Run, state: int, output: bytes, outcome: bytes
 
 def abort(context: Context, run: Run, state: int, error: bytes) -> None:
     """Ends a run against the will of its holder, and saves it."""
+    if run.state != HELD:
+        return_unseen(context, run)
     stopped_code.keep_place(context, run)
     fence(context, run)
     finish(context, run, state, error)

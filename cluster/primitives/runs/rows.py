@@ -65,7 +65,9 @@ UNSUCCESSFUL: Final = b"\x0c"
 MESSAGE_KEYS: Final = b"\x0d"
 """the digests of `message_keys`"""
 RESTART: Final = b"\x0e"
-"""the input of the latest SEND_OR_START; pairs of a message name and the rounds it may cause"""
+"""input and version of the latest SEND_OR_START; pairs of a name and the rounds it may cause"""
+UNSEEN: Final = b"\x0f"
+"""task, report, the steps that have got a message with that report or after it"""
 
 Row: TypeAlias = tuple[Any, ...]
 NO_END: Final[Row] = (b"", b"", b"")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import PATTERN_WAITS, ROLLBACK_OUTCOMES
+from cluster.levels import PATTERN_WAITS, ROLLBACK_OUTCOMES, UNREAD_INPUT
 from cluster.primitives.runs import event_listeners, flow_control, rows
 from cluster.primitives.runs.announcing import announce_step
 from cluster.primitives.runs.hints import FAILURES_MIN, attempt_of
@@ -152,6 +152,9 @@ def end_wait(
         run.wake_ms = rows.time_of_wait(rows.first(txn, run, rows.WAIT)) if run.waits else 0
     if step.kind == RECEIVE:
         rows.delete(txn, run, step.receiver_place())
+        if status == DONE and not run.by_engine and context.level >= UNREAD_INPUT:
+            numbers = (*_unseen(txn, run), step.number)
+            rows.put(txn, run, rows.UNSEEN, (run.task, run.report, numbers))
     elif step.kind == TRY and status == ELAPSED:
         flow_control.count_retry(context, run)
     elif step.kind == CALL and step.child and not (step.detail or has_left):
@@ -228,6 +231,18 @@ def abandon(context: Context, run: Run, numbers: tuple[int, ...]) -> None:
             end_wait(context, run, receiver, DONE)
     for name, data in reversed(unwanted):
         keep_message(context, run, name, data, in_front=True)
+
+
+def _unseen(txn: ReadTransaction, run: Run) -> tuple[int, ...]:
+    task, report, numbers = rows.get(txn, run, rows.UNSEEN) or (0, 0, ())
+    return tuple(numbers) if task == run.task and report == run.report else ()
+
+
+def return_unseen(context: Context, run: Run) -> None:
+    """For a stopped run whose task is over: messages that no task has seen are unread again."""
+    if numbers := _unseen(context.txn, run):
+        waiting = [it.number for it in open_steps(context.txn, run) if it.kind == RECEIVE]
+        abandon(context, run, (*numbers, *waiting))
 
 
 def find_receiver(txn: ReadTransaction, run: Run, name: bytes) -> Step | None:

@@ -87,6 +87,7 @@ def stop(context: Context, run: Run, state: int, error: bytes) -> None:
 def begin(context: Context, run: Run, asked: SagaAbortState) -> None:
     """Makes a stopped run ready for its rollback, or has it wait for the answers of its children
     first. It has no task, or its task is over."""
+    steps.return_unseen(context, run)
     has_no_room = bool(refusals.excess(run, steps.bytes_of_step(_first_step(asked)), steps=1))
     is_over = run.rollback == FINISHED if run.rollback else _is_rolled_back(context, run)
     if (has_no_room and context.level < ROLLBACK_ROOM) or is_over:

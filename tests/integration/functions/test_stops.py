@@ -371,7 +371,7 @@ def test_a_test_of_an_endless_run_ends_with_an_error(app, monkeypatch):
     assert len(numbers) == 6
 
 
-async def test_an_undo_that_is_registered_after_a_cancel_has_its_write_before_it(client, app):
+async def test_an_undo_that_is_registered_after_a_cancel_has_its_write_before_it(node, client, app):
     stock = []
 
     async def restock(since: object) -> None:
@@ -380,7 +380,7 @@ async def test_an_undo_that_is_registered_after_a_cancel_has_its_write_before_it
     @app.function(timeout="1h")
     async def trip(ctx: Context) -> None:
         ctx.compensate(abs, 0)
-        await ctx.receive("paid")
+        await ctx.sleep("10m")
         ctx.outbox.kv.incr("stock", KVIncrOptions(delta=-1))
         ctx.compensate(restock, ctx.now())
         ctx.outbox.kv.incr("mails")
@@ -388,7 +388,8 @@ async def test_an_undo_that_is_registered_after_a_cancel_has_its_write_before_it
 
     run = await client.start(trip)
     await serve_ready(client, trip)
-    await run.send("paid")
+    await node.clock.advance("11m")
+    await in_state(run, "ready")
     await run.cancel()
     while await serve_ready(client, trip):
         pass

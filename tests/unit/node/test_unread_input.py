@@ -17,12 +17,13 @@ from flo.wire.run_terms import (
     NextRunAction,
     RunControlAction,
     RunState,
+    StepKind,
 )
 from flo.wire.status import Reason
 from tests.support.builds import interpreted_only
 from tests.unit.node import small_cluster
 from tests.unit.node.export_kit import copy_of
-from tests.unit.node.run_kit import NS, Runs, notes_of, receive
+from tests.unit.node.run_kit import NS, Runs, done, notes_of, receive
 
 
 def send(runs, start, data=b"1", key=b""):
@@ -114,6 +115,65 @@ def test_a_restart_returns_the_message_that_a_deadline_has_kept_from_the_code(ru
     assert not send(runs, start, b"second").existed
     assert read_one(runs, runs.take()[0]) == b"first"
     runs.audit()
+
+
+@pytest.mark.parametrize("task_is", ["over", "held", "lost", "followed", "continued"])
+def test_a_stop_returns_only_messages_that_no_task_can_have_seen(runs, task_is):
+    runs.define(lease_ms=1000, attempts=3)
+    send(runs, start := runs.starting())
+    what = {"held": "GO_ON", "lost": "GO_ON", "continued": "CONTINUE"}.get(task_is, "WAIT")
+    runs.report(runs.take()[0], NextRunAction[what], steps=(receive(b"m"), receive(b"m")))
+    if task_is == "lost":
+        runs.advance(1)
+        runs.advance(1)
+        assert runs.state(start.run) == RunState.READY
+    elif task_is == "followed":
+        runs.report(runs.take()[0])
+    runs.order(start.run, RunControlAction.CANCEL)
+    assert runs.get(start.run).summary.messages == (task_is == "over")
+    runs.audit()
+
+
+@pytest.mark.parametrize("is_automatic", [False, True])
+def test_a_restart_has_the_version_of_its_caller(runs, is_automatic):
+    runs.define()
+    send(runs, start := runs.starting(version=1))
+    read_one(runs, task := runs.take()[0])
+    if is_automatic:
+        send(runs, start._replace(version=2))
+    runs.report(task, NextRunAction.COMPLETE, 2)
+    if not is_automatic:
+        send(runs, start._replace(version=2))
+    assert not runs.take(version=1)
+    assert runs.take(version=2)[0].version == 2
+    runs.audit()
+
+
+@interpreted_only("it patches the server")
+@pytest.mark.parametrize("labels", [(), (READS_LARGE,)])
+def test_a_refused_message_restarts_nothing(runs, monkeypatch, labels):
+    monkeypatch.setattr(refusals, "bytes_max_of", lambda run: RUN_BYTES_MAX * run.size_class + 100)
+    runs.define()
+    send(runs, start := runs.starting(data=b"in"), bytes(50))
+    runs.report(runs.take(labels=labels)[0], NextRunAction.COMPLETE, output=b"7")
+    before = runs.get(start.run)
+    assert send(runs, start, bytes(49)).reason is Reason.CONDITION_FAILED
+    assert runs.get(start.run) == before
+    assert not send(runs, start, bytes(48)).existed
+
+
+@pytest.mark.parametrize("has_continued", [False, True])
+def test_restarts_note_once_that_they_skip_events(runs, has_continued):
+    runs.define()
+    send(runs, start := runs.starting())
+    steps = () if has_continued else (done(b"e")._replace(kind=StepKind.EVENT),)
+    for _ in range(2):
+        if has_continued:
+            cursors = RunHistoryEntry(EVENT_CURSORS, b"[]")
+            runs.report(runs.take()[0], NextRunAction.CONTINUE, notes=(cursors,))
+        send(runs, start)
+        runs.report(runs.take()[0], NextRunAction.COMPLETE, steps=steps)
+        assert [note.kind for note in runs.get(start.run).notes] == [b"continued", b"skipped"]
 
 
 def test_a_restart_does_not_erase_an_unfinished_rollback(runs):
