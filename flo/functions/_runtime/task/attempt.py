@@ -593,6 +593,9 @@ class FunctionRunAttempt:
         if not replay.is_sealed and (reason := self._misfit(replay, ending)):
             journal.keep_only_work()
             return blocked(reason)
+        is_last = has_failed or ending.next is NextRunAction.COMPLETE or self._is_final(ending)
+        while journal.receiving and is_last and not replay.is_sealed:
+            journal.abandon(journal.receiving.pop())  # Its message counts as unread.
         if not has_failed and (not journal.needs_rollback or not await self._would_end(ending)):
             return ending
         is_saga = journal.needs_rollback or replay.is_sealed

@@ -559,8 +559,6 @@ class Journal:
     async def report(self, ending: TaskOutcome) -> None:
         """Stores what is new, in as many reports as that takes. Raises refusals, and LeaseLostError
         if a checkpoint has ended the task."""
-        while self.receiving and ending.next is NextRunAction.COMPLETE:
-            self.abandon(self.receiving.pop())  # Its message counts as unread.
         if self.early_from is not None and ending.next in _LEAVES_WAITS and not ending.blocks:
             has_found = await self._search_events()
             if has_found and ending.next is NextRunAction.WAIT:
