@@ -276,9 +276,11 @@ class Replay:
                 "ctx is used inside a step, or outside of its function: a replay would skip this"
                 " call. Let the step return a value, and use ctx after it"
             )
-        branch.uses_context, branch.polls, self.has_timed_out = True, 0, False
-        for timeout in branch.timeouts:
-            timeout.note_work()
+        branch.uses_context = True
+        if self.tree.has_forked:
+            branch.polls, self.has_timed_out = 0, False
+            for timeout in branch.timeouts:
+                timeout.note_work()
         return branch
 
     def named_branch(self) -> Branch:

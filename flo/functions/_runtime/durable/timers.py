@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 POLLS_MAX = 10
 """After so many expiries without a use of the context, a branch is taken for a polling loop."""
 _CATCH_UP_S = 0.5
+_EMPTY = Context()
 
 
 class Timeout:
@@ -188,7 +189,9 @@ def install(loop: Any) -> None:
 def _routed(schedule: Callable[..., Any], origin_s: Callable[[], float]) -> Callable[..., object]:
     def route(*args: Any, **options: Any) -> object:
         branch = current.get()
-        if branch is None or branch.tree.is_closed or not args[1:]:
+        # The worker gives its own timers an empty context.
+        is_of_run = branch and args[1:] and options.get("context") != _EMPTY
+        if branch is None or not is_of_run or branch.tree.is_closed:
             return schedule(*args, **options)
         frame, tree, work = sys._getframe(1), branch.tree, partial(args[1], *args[2:])
         user = timeout_user(frame)
