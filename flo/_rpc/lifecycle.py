@@ -114,9 +114,11 @@ class ClusterConnection:
     async def close(self) -> None:
         """Closes all connections and tasks; running calls end with NotConnectedError."""
         self.caller.close()
-        await self._tasks.close()
-        self._connector.close_unconfirmed("the client is closed")
-        await self.pool.close()
+        try:
+            await self._tasks.close()
+        finally:  # Also if this call is cancelled.
+            self._connector.close_unconfirmed("the client is closed")
+            await self.pool.close()
 
     def interrupt(self) -> None:
         """Closes all connections and ends running calls, but stays open."""

@@ -272,12 +272,14 @@ class NodeConnectionPool:
         self._closed = True
         self._any_ready.set()
         channels = list(self._ready)
-        with suppress(TimeoutError):
-            async with asyncio.timeout(_FINISH_MAX_S):
-                finishing = [channel.finish("the client is closed") for channel in channels]
-                await asyncio.gather(*finishing)
-        for channel in channels:
-            channel.close("the client is closed")
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_FINISH_MAX_S):
+                    finishing = [channel.finish("the client is closed") for channel in channels]
+                    await asyncio.gather(*finishing)
+        finally:
+            for channel in channels:
+                channel.close("the client is closed")
         for channel in channels:
             await channel.wait_closed()
 

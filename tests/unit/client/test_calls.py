@@ -200,6 +200,17 @@ class TestConnecting:
             await node.until(lambda node: not node.connections)
             assert asyncio.all_tasks() == {asyncio.current_task()}
 
+    @pytest.mark.parametrize("passes", range(1, 8))
+    async def test_a_cancelled_close_leaves_no_connection(self, passes) -> None:
+        async with FakeCluster() as cluster:
+            client = await FloClient(cluster.endpoints).connect()
+            closing = asyncio.create_task(client.close())
+            for _ in range(passes):
+                await asyncio.sleep(0)
+            closing.cancel()
+            await asyncio.wait([closing])
+            await cluster.nodes[0].until(lambda node: not node.connections)
+
     async def test_status_of_one_node_and_no_other(self) -> None:
         async with FakeCluster(2) as cluster, FloClient(cluster.nodes[0].address) as client:
             for number, node in enumerate(cluster.nodes):
