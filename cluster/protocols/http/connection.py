@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from cluster.errors import cannot_load
@@ -121,7 +122,10 @@ class HttpConnection(asyncio.BufferedProtocol):
             self.task.cancel()
             self.task.add_done_callback(self._cancelled)
 
-    def _cancelled(self, _task: asyncio.Task[None]) -> None:
+    def _cancelled(self, task: asyncio.Task[None]) -> None:
+        # Until it is retrieved, the error's traceback keeps the response in a reference cycle.
+        with suppress(asyncio.CancelledError):
+            task.result()
         self._exchange = self.task = None
         self._site.forget(self)
 
