@@ -198,12 +198,15 @@ class _RunJudge:
         self._met[f"{StepKind(step.kind).name} {StepStatus(step.status).name}".lower()] += 1
         due_ms = NEVER.ms if ms is None else step.began_ms + ms
         has_ended = self._summary.state >= RunState.COMPLETED
+        # A stop makes messages unread again. `_check_shown` proves that no task had seen them.
+        is_stopped = self._summary.state > RunState.COMPLETED and self._summary.messages
+        is_returned = step.kind == StepKind.RECEIVE and (is_stopped or self._retries)
         causes: dict[int, object] = {
             StepStatus.OPEN: ms is None and not has_ended and number not in self._abandoned,
             StepStatus.DONE: step.kind != StepKind.SLEEP and step.ended_ms <= due_ms,
             StepStatus.FAILED: step.kind == StepKind.CALL,
             StepStatus.ELAPSED: step.ended_ms >= due_ms,
-            StepStatus.ABANDONED: number in self._abandoned,
+            StepStatus.ABANDONED: number in self._abandoned or is_returned,
             StepStatus.CUT: has_ended,
             StepStatus.DROPPED: self._retries,
         }
