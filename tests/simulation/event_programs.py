@@ -207,7 +207,8 @@ def _replay_waits(journal: Journal) -> bool:
         if entry.step.status == _OPEN:
             journal.early.unsearched[entry] = None
         else:
-            journal.early.take(entry.step.output)
+            wait = entry.step._replace(output=encode_listen(listen_of(None)))
+            journal.early.take(entry.step.output, wait)
     return bool(journal.early.unsearched)
 
 
