@@ -48,6 +48,7 @@ OF_RUNS = {
     0xF018: (0, POSTS[:1], ((b"n", b"k", 0),), POSTS, ()),
     0xF04B: (0, POSTS[:1], ((b"n", b"k", 0),), POSTS),
     0xF04D: (*POSTS[1][1:], b"key"),
+    0xF04E: (b"n", RUN, b"f", b"input", 0, 10, (), 1, b"k", (), 0, b"m", b"data", b"key", True),
     0xF070: (b"n", 3, b"f", 0, (3, 9, 1, 2, 0, 0, 5, False), b"{}", RULED),
     0xF071: (b"n", b"w", 256, 0),
     0xF075: (b"n", RUN, None, b"0f", b"why"),
