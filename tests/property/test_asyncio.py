@@ -277,6 +277,34 @@ async def test_a_polling_task_adds_few_steps(app, waits_for_io, steps):
     assert len(await step_names(run)) == steps
 
 
+@pytest.mark.parametrize(("seconds", "steps"), [(1, 10), (60, 12)])
+@simulated
+async def test_a_loop_of_timeouts_comes_to_its_end(app, seconds, steps):
+    @app.function
+    async def offer(ctx: Context) -> None:
+        approval = listen(ctx)
+        for _ in range(12):
+            await asyncio.wait([approval], timeout=seconds)
+        await ctx.sleep(1)
+
+    world, run = await start(app, offer)
+    await result(world, run)
+    assert (await step_names(run)).count("asyncio.timeout") == steps
+
+
+@simulated
+async def test_a_retry_from_the_step_of_a_timeout_waits_again(app):
+    @app.function
+    async def offer(ctx: Context) -> None:
+        await in_timeout(ctx)
+
+    world, run = await start(app, offer)
+    assert (await world.end_of(run)).state == "failed"
+    await run.retry((await step_names(run)).index("asyncio.timeout"))
+    await run.send("approval")
+    await result(world, run)
+
+
 async def test_more_timeouts_than_open_waits_do_not_fail_a_run(app):
     @app.function
     async def many(ctx: Context) -> int:

@@ -179,7 +179,11 @@ class BranchTree:
     def has_timers(self) -> bool:
         """Those that no step can stand for."""
         self.prune_timers()
-        return bool(self.timers) or any(each.is_poll for each in self.timeouts)
+        return bool(self.timers) or self.is_polling
+
+    @property
+    def is_polling(self) -> bool:
+        return any(each.is_poll for each in self.timeouts)
 
     def exposed(
         self, holders: Iterable[object], opaque: tuple[type, ...]

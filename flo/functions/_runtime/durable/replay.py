@@ -682,7 +682,8 @@ class Replay:
             activity = self.tree.activity()
             calm = 0 if activity is BranchActivity.RUNNABLE else calm + 1
             if calm > (_CALM_PASSES if self.tree.has_forked else 0) or self.tree.is_closed:
-                return activity
+                is_polling = activity is BranchActivity.JOINED and self.tree.is_polling
+                return BranchActivity.FOREIGN if is_polling else activity
             await asyncio.sleep(0)
         return BranchActivity.FOREIGN
 

@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 
 POLLS_MAX = 10
 """After so many expiries without a use of the context, a branch is taken for a polling loop."""
+_POLL_S_MAX = 59.9
+"""A longer timeout is durable even then."""
 _CATCH_UP_S = 0.5
 _EMPTY = Context()
 
@@ -64,7 +66,8 @@ class Timeout:
         branch.tree.size += 1  # Its branch now leaves the order of ends to the driver.
         branch.tree.has_forked = True
         self.arm(at_s)
-        self.is_poll = branch.polls >= POLLS_MAX
+        is_short = at_s - asyncio.get_running_loop().time() < _POLL_S_MAX
+        self.is_poll = is_short and branch.polls >= POLLS_MAX
         if not self.is_poll:
             self._take_id(branch.next_id(b"%b:%b" % (TIMEOUT, name.encode())))
         replay.wake()
@@ -130,7 +133,7 @@ class Timeout:
 
 
 def _around_io(replay: "Replay") -> set[Timeout]:
-    """Those in which a branch awaits something outside, or for a library's task that does."""
+    """Those in which a branch awaits something outside, or a library's task that does."""
     exposed = replay.exposed()
     tasks = {each.task for each in exposed if not each.uses_context}
     for task, branch in replay.tree.branches.items() if tasks else ():
@@ -190,17 +193,18 @@ def _routed(schedule: Callable[..., Any], origin_s: Callable[[], float]) -> Call
     def route(*args: Any, **options: Any) -> object:
         branch = current.get()
         # The worker gives its own timers an empty context.
-        is_of_run = branch and args[1:] and options.get("context") != _EMPTY
+        is_of_run = branch and len(args) > 1 and options.get("context") != _EMPTY
         if branch is None or not is_of_run or branch.tree.is_closed:
             return schedule(*args, **options)
-        frame, tree, work = sys._getframe(1), branch.tree, partial(args[1], *args[2:])
+        seconds, callback, *values = args
+        frame, tree, work = sys._getframe(1), branch.tree, partial(callback, *values)
         user = timeout_user(frame)
         if is_event_loop(frame) or module_of(user or frame).startswith("flo."):
             return schedule(*args, **options)
         is_named = not branch.is_shuffled and branch.task in (None, asyncio.current_task())
         if user and tree.new_timeout and is_named:
             return tree.new_timeout(
-                branch, name=user.f_code.co_name, at_s=origin_s() + args[0], work=work
+                branch, name=user.f_code.co_name, at_s=origin_s() + seconds, work=work
             )
 
         def run() -> None:
@@ -208,7 +212,7 @@ def _routed(schedule: Callable[..., Any], origin_s: Callable[[], float]) -> Call
             work()
 
         tree.prune_timers()
-        handle = tree.timers[work] = schedule(args[0], run, **options)
+        handle = tree.timers[work] = schedule(seconds, run, **options)
         return handle
 
     return route
