@@ -26,7 +26,7 @@ _REGISTERED = (asyncio.Task, AsyncGeneratorType)
 """The event loop has weak references to them."""
 _PASSIVE = (TracebackType, Context, *map(type, gc.get_referents(Context())))
 """Their holders do not use what is in them. Each callback has a copy of its task's context."""
-_CONTAINERS = (list, tuple, dict, set)
+_CONTAINERS = (list, tuple, dict, set, deque)
 
 
 def exposed_among(
@@ -55,8 +55,8 @@ def _leads_outside(value: Any, owners: int) -> bool:
     """Another task, the waiters of a shared event or lock, or a large collection."""
     if issubclass(kind := type(value), asyncio.Task):
         return not value.done()
-    if kind is deque:
-        return len(value) > owners
+    if kind is deque and len(value) > owners and type(value[0]) is asyncio.Future:
+        return True
     return kind in _CONTAINERS and len(value) > OBJECTS_MAX // 4
 
 
