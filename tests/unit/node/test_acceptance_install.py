@@ -1,5 +1,5 @@
 """Rows 1, 12, 13 and 30 where they can occur with snapshots of ours: the real nodes of the
-simulation, stepped by hand. The numbers are those of the table in `cluster/raft/DESIGN.md`."""
+simulation, stepped by hand. The numbers are those of the list in `cluster/raft/DESIGN.md`."""
 
 from typing import TYPE_CHECKING, cast
 

@@ -1,5 +1,5 @@
 """Holes in what the library tells its callers, rows 18 to 21 and 30: each first shown on the bare
-library, then closed here. The numbers are those of the table in `cluster/raft/DESIGN.md`."""
+library, then closed here. The numbers are those of the list in `cluster/raft/DESIGN.md`."""
 
 from typing import cast
 

@@ -1,5 +1,5 @@
 """Holes of the library's elections, rows 14 to 16, 26, 32 and 35: each first shown on the bare
-library, then closed here. The numbers are those of the table in `cluster/raft/DESIGN.md`."""
+library, then closed here. The numbers are those of the list in `cluster/raft/DESIGN.md`."""
 
 import pytest
 

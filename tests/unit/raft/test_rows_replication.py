@@ -1,5 +1,5 @@
 """Holes of the library's replication, rows 1 to 6: each first shown on the bare
-library, then closed here. The numbers are those of the table in `cluster/raft/DESIGN.md`."""
+library, then closed here. The numbers are those of the list in `cluster/raft/DESIGN.md`."""
 
 import os
 from pathlib import Path

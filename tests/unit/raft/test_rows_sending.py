@@ -1,5 +1,5 @@
 """Holes in what the library sends, rows 27 to 29 and 31: each first shown on the bare library, then
-closed here. The numbers are those of the table in `cluster/raft/DESIGN.md`."""
+closed here. The numbers are those of the list in `cluster/raft/DESIGN.md`."""
 
 from typing import cast
 

@@ -1,5 +1,5 @@
 """Holes around the library's log, snapshots and membership, rows 7, 10 to 13, 17, 22 to 24 and 33:
-each first shown on the bare library, then closed here. The numbers are those of the table in
+each first shown on the bare library, then closed here. The numbers are those of the list in
 `cluster/raft/DESIGN.md`. Our log's own damage tests are in `tests/unit/storage`."""
 
 import os
