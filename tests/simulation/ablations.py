@@ -1,6 +1,6 @@
 """Switches off each protection of the Raft layer: the simulation or a directed test must detect it.
 
-`DESIGN.md` records how many seeds the simulation needs for each.
+`DESIGN.md` records how many seeds the simulation needs.
 """
 
 from collections.abc import Callable
