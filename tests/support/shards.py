@@ -8,7 +8,7 @@ from tests.support.file_tables import has_file
 
 SHARDS = {
     "packaging": {
-        "docs": "links site",
+        "docs": "design_pages links site",
         "integration": "build dependency_ranges gate make type_errors",
         "unit": "constraints guarantees release_script test_imports tidy tiers version",
     },

@@ -24,7 +24,7 @@ QUICK = {
     "bench": "key_mixes liveness_figures pairing performance soak_verdict",
     "chaos": "ironflow_judge sourcing_judge",
     "client_port": "closed_connections http inline reader",
-    "docs": "links reference",
+    "docs": "design_pages links reference",
     "integration": """action_worker data_plane embedded failover locks node_takeover open_directory
         stored_founding storing take_sessions""",
     "integration/cli": "workflows",
