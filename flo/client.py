@@ -349,13 +349,12 @@ class FloClient:
         link = self._link
         if link is not None and not link.gone:
             link.caller.home.check()
-            if link.connected:
-                await link.caller.kept.give_back()
-        if link is not None and self._link is link:
-            self._drop_link()
-            if not link.gone:
-                await link.close()
-        if self._directory is not None and (opener := self._directory.close()):
+        try:
+            if link is not None:
+                await self._close_link(link)
+        finally:
+            opener = None if self._directory is None else self._directory.close()
+        if opener:
             await opener.await_closed()
 
     def interrupt(self) -> None:
@@ -1166,6 +1165,16 @@ class FloClient:
                 async with holding:
                     await link.open(wait_s)
                 self._link = link
+
+    async def _close_link(self, link: ClusterConnection) -> None:
+        try:
+            if not link.gone and link.connected:
+                await link.caller.kept.give_back()
+        finally:  # Also if this call is cancelled.
+            if self._link is link:
+                self._drop_link()
+                if not link.gone:
+                    await link.close()
 
     def _drop_link(self) -> None:
         self._link, self._opening = None, asyncio.Lock()

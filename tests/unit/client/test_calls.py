@@ -211,6 +211,14 @@ class TestConnecting:
             await asyncio.wait([closing])
             await cluster.nodes[0].until(lambda node: not node.connections)
 
+    async def test_a_close_that_is_cancelled_in_a_release_leaves_none(self, monkeypatch) -> None:
+        async with FakeCluster() as cluster:
+            client = await FloClient(cluster.endpoints).connect()
+            monkeypatch.setattr(client._open_caller().kept, "give_back", asyncio.Event().wait)
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(client.close(), 0.01)
+            await cluster.nodes[0].until(lambda node: not node.connections)
+
     async def test_status_of_one_node_and_no_other(self) -> None:
         async with FakeCluster(2) as cluster, FloClient(cluster.nodes[0].address) as client:
             for number, node in enumerate(cluster.nodes):
