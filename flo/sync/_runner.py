@@ -7,6 +7,7 @@ avoids it.
 """
 
 import asyncio
+import logging
 import os
 import select
 import signal
@@ -40,6 +41,8 @@ CLOSE_GRACE_S = 1.0
 LOOK_UP_S = 0.5
 """How late Ctrl-C may be noticed. It interrupts a waiting lock only if the system gives the signal
 to the waiting thread, and not in the moment before it waits."""
+
+_logger = logging.getLogger("flo")
 
 _T = TypeVar("_T")
 Work: TypeAlias = Coroutine[object, object, _T]
@@ -198,7 +201,7 @@ class Runner:
             thread = self._thread
             if thread is None:
                 try:
-                    thread = self._thread = LoopThread()
+                    thread = self._thread = LoopThread(self._client)
                 except BaseException:
                     if work is not None:
                         work.close()
@@ -282,7 +285,8 @@ after_fork(_forked)
 class LoopThread:
     """A thread with a running event loop. It does not keep the interpreter from ending."""
 
-    def __init__(self) -> None:
+    def __init__(self, client: FloClient | None = None) -> None:
+        self._client = client
         self.opened = False
         self.process = os.getpid()
         self._connecting: asyncio.Task[None] | None = None
@@ -295,7 +299,7 @@ class LoopThread:
         self._loop: asyncio.AbstractEventLoop
         self._stopping: asyncio.Event
         self._failure: BaseException | None = None
-        self._has_started = self._has_consumed = False
+        self._has_started = self._has_warned = False
         started = _new_signal()
         self._thread: Thread | greenlets.SystemThread
         if greenlets.is_patched():
@@ -333,9 +337,7 @@ class LoopThread:
                 self._cancel(job)
             raise
         if uwsgi.is_master():
-            self._has_consumed |= job.context.get(current_scope) is not None
-            if not self._has_consumed:  # Timers renew the leases of a `consume` loop.
-                self._pause_if_idle()
+            self._pause_if_idle()
         return job.outcome()
 
     def stop_soon(self) -> None:
@@ -400,6 +402,15 @@ class LoopThread:
         """Not while the loop has more to do than to keep connections, such as renewing a lock."""
         upkeep = ("flo._rpc.", "flo._util.", __name__)
         is_idle = all(module_of(task).startswith(upkeep) for task in asyncio.all_tasks())
+        link = None if self._client is None else self._client._link
+        if link is not None and link.caller.kept:  # Timers renew the leases of a `consume` loop.
+            is_idle = False
+        if not (is_idle or self._has_warned):
+            self._has_warned = True
+            _logger.warning(
+                "uWSGI's master has an open lock, watch or consumer, so a worker that it forks "
+                "meanwhile can hang: end it during the import, or set lazy-apps"
+            )
         with self._lock:
             if self._running or self._posted or not is_idle:
                 self._resume()

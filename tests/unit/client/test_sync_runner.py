@@ -11,7 +11,6 @@ from contextvars import ContextVar
 import pytest
 
 from flo import NotConnectedError, WrongLoopError
-from flo._rpc.handler_scope import current_scope
 from flo.sync._runner import Job, Runner
 
 THREAD_NAME = "flo blocking client"
@@ -344,7 +343,6 @@ def test_a_loop_that_cannot_be_made_is_an_error_and_no_hang(
 
 def test_in_the_master_of_uwsgi_the_loop_runs_only_for_calls_and_background_work(monkeypatch):
     monkeypatch.setattr("flo._util.uwsgi.is_master", lambda: True)
-    current_scope.set(None)  # The `consume` loop of an earlier test would prevent the pause.
     runner = opened()
     assert runner._thread._paused.locked()
     with ThreadPoolExecutor(8) as pool:
