@@ -17,7 +17,7 @@ from flo.exceptions import RetryAfterError
 
 
 class NotAsyncError(Exception):
-    """The handler has returned nothing that can be awaited."""
+    """The handler has returned nothing that can be awaited. A message says what it did instead."""
 
 
 class HandlerResult(NamedTuple):

@@ -12,6 +12,7 @@ from flo._util.thread_pool import ThreadPool, ThreadPoolJob
 from flo._worker import blocking_contexts as blocking
 from flo._worker.handler import NotAsyncError
 from flo._worker.inflight import InFlightDelivery
+from flo._worker.unawaited import call_checked
 from flo.worker_types import DeliveryContext, QueueContext
 
 _NEEDS_LOOP = re.compile("no (running|current) event loop|Non-thread-safe operation")
@@ -45,7 +46,7 @@ class HandlerCaller:
         # The same object, since a coroutine that the handler returns keeps it.
         is_queue = isinstance(context, QueueContext)
         context.__class__ = blocking.QueueContext if is_queue else blocking.StreamContext
-        job = ThreadPoolJob(partial(self._handler, context))
+        job = ThreadPoolJob(partial(call_checked, partial(self._handler, context)))
         job.deadline = 0  # The worker waits for it, and the exit of the process does not.
         variables, ended = job.context, job.follow()
         variables.run(current_caller.set, self)
@@ -86,7 +87,9 @@ def _is_async(code: object) -> bool:
     if _AWAITABLE.match(str(getattr(code, "__annotations__", {}).get("return"))):
         return True
     names = set(getattr(getattr(code, "__code__", None), "co_names", ()))
-    if "asyncio" in names and names & _MAKE_FUTURES and not names & {"run", "run_until_complete"}:
+    if names >= {"asyncio", "run"} or names & {"run_until_complete", "async_to_sync"}:
+        return False
+    if "asyncio" in names and names & _MAKE_FUTURES:
         return True
     inner = code.func if isinstance(code, partial) else getattr(code, "__wrapped__", None)
     return inner is not None and _is_async(inner)

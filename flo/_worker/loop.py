@@ -256,19 +256,19 @@ class WorkerLoop:
                 lease_lost(delivery) if delivery.is_lost else cancelled("the handler", cancellation)
             )
         if isinstance(error, NotAsyncError):
-            return self._refuse_handler(delivery.consumer)
+            return self._refuse_handler(delivery.consumer, error)
         if error is not None:  # An error of the program: its delivery is repeated.
             return TimeoutError(too_long(limit_s)) if is_late else error
         return lease_lost(delivery) if delivery.is_lost else None
 
-    def _refuse_handler(self, consumer: Consumer) -> ValidationError:
+    def _refuse_handler(self, consumer: Consumer, error: NotAsyncError) -> ValidationError:
         """Ends the worker: with each message it would do the work, and then fail."""
         name = getattr(self._handler, "__qualname__", repr(self._handler))
-        self._misuse = ValidationError(
-            f"the handler {name} uses the event loop or yields, but returns nothing to await: "
-            "begin it with "
+        mistake = str(error) or (
+            "uses the event loop or yields, but returns nothing to await: begin it with "
             "`async def`, and call blocking code in it with `await asyncio.to_thread(...)`"
         )
+        self._misuse = ValidationError(f"the handler {name} {mistake}")
         _logger.error("%s: stopped working after an error: %s", consumer.name, self._misuse)
         self._failure = self._failure or self._misuse
         self.stop()

@@ -130,6 +130,7 @@ def in_task(code):
         lambda code: wraps(code)(in_task(code)),
         lambda code: lambda ctx: code(ctx=ctx),
         lambda code: lambda ctx: asyncio.run(code(ctx)),
+        lambda code: wraps(code)(lambda ctx: asyncio.run(code(ctx))),
     ],
 )
 async def test_a_callable_may_pass_its_context_to_a_coroutine(flo_cluster, flo_namespace, wrap):
@@ -146,3 +147,18 @@ async def test_a_callable_may_pass_its_context_to_a_coroutine(flo_cluster, flo_n
         worker = client.new_queue_worker(queue="q", handler=wrap(handle), concurrency=2)
         await asyncio.wait_for(worker.run(), WAIT_S)
     assert sorted(seen) == [(1, 1), (2, 1), (3, 1)]
+
+
+def test_the_master_of_uwsgi_warns_of_a_loop_and_pauses_after_it(client, monkeypatch, caplog):
+    monkeypatch.setattr("flo._util.uwsgi.is_master", lambda: True)
+    thread = client._runner._thread
+    client.queue.enqueue("q", 1)
+    assert "lazy-apps" not in caplog.text
+    for _ in client.queue.consume("q"):
+        assert thread._paused is None
+        break
+    assert thread._paused is not None
+    with client.lock("migration"):
+        assert thread._paused is None
+    assert thread._paused is not None
+    assert caplog.text.count("lazy-apps") == 1

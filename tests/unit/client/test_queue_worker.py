@@ -247,3 +247,30 @@ async def test_the_lease_is_renewed_while_a_plain_handler_blocks(
         gate.set()
     await running
     assert queue.of(DeliveryOutcome.DONE) == [1]
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+async def test_a_plain_handler_that_drops_a_coroutine_acknowledges_nothing(
+    there: Scripted, queue: FakeQueue
+) -> None:
+    def handle(_: QueueContext) -> None:
+        _unused = there.client.kv.put("sent", 1)
+
+    queue.put(1)
+    worker = there.client.new_queue_worker(queue="mail", handler=handle)
+    with pytest.raises(ValidationError, match=r"calls KVOperations\.put without await.*flo\.sync"):
+        await asyncio.wait_for(worker.start(), 10)
+    assert await queue.until(DeliveryOutcome.UNSEEN, 1) == [1]
+    assert queue.of(DeliveryOutcome.DONE) == []
+
+
+async def test_a_plain_handler_may_free_the_coroutine_of_another_thread(
+    there: Scripted, queue: FakeQueue
+) -> None:
+    garbage = [asyncio.sleep(0)]
+    queue.put(1)
+    async with there.client.new_queue_worker(queue="mail", handler=lambda _: garbage.clear()) as it:
+        running = asyncio.create_task(it.start())
+        with pytest.warns(RuntimeWarning, match="never awaited"):
+            assert await queue.until(DeliveryOutcome.DONE, 1) == [1]
+    await running
