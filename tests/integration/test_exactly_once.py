@@ -175,6 +175,18 @@ async def test_a_full_queue_costs_no_attempt(client, monkeypatch):
     assert runs == [1, 1, 1]
 
 
+async def test_a_full_queue_takes_the_outbox_of_its_own_handlers(client):
+    await client.queue.set_limits(Q, max_messages=2)
+
+    async def handle(ctx):
+        ctx.outbox.kv.incr(N)
+        for _ in range(2 if ctx.json() < 3 else 0):
+            ctx.outbox.queue.enqueue(Q, ctx.json() + 1)
+
+    await work_until(client, handle, 7)
+    assert await held(client) == 0
+
+
 async def test_a_consume_queue_has_an_outbox_but_nothing_to_acknowledge(client):
     await client.queue.configure(Q, delivery=Delivery.CONSUME)
     with pytest.raises(ValidationError, match=r"Delivery\.LEASE"):

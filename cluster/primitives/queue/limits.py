@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any
 from cluster.primitives.queue import dedup
 from cluster.primitives.queue.layouts import ENQUEUE
 from cluster.primitives.queue.rows import queue_key
-from cluster.state.commands import CODE_AT, QUEUE_FULL
+from cluster.state.commands import CODE_AT, NESTED_NAME_AT, NESTED_NAMESPACE_AT, QUEUE_FULL
+from flo.wire.messages.outcomes import ACK_MESSAGE
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -60,10 +61,18 @@ def enqueued_by(posts: Sequence[Any]) -> dict[bytes, list[BatchItem]]:
     return items
 
 
-def refuse_enqueues(context: Context, posts: Sequence[Any]) -> Result | None:
-    """A refusal if a commit would exceed the limit of a queue in its own partition."""
+def refuse_enqueues(
+    context: Context, posts: Sequence[Any], conditions: Sequence[Any]
+) -> Result | None:
+    """A refusal if a commit would exceed the limit of a queue in its own partition. A queue whose
+    message it acknowledges is exempt, or its consumers would wait for themselves."""
+    consumed = {
+        queue_key(each[NESTED_NAMESPACE_AT], each[NESTED_NAME_AT])
+        for each in conditions
+        if each[CODE_AT] == ACK_MESSAGE
+    }
     for full, items in enqueued_by(posts).items():
-        refusal = refuse_items(context, full, items)
+        refusal = None if full in consumed else refuse_items(context, full, items)
         if refusal is not None:
             return refusal
     return None

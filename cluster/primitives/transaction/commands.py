@@ -31,6 +31,8 @@ from flo.wire.routing import partition_of, routing_part
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from cluster.primitives.context import Context
     from cluster.primitives.kv.retained_versions import RetainedVersions
     from cluster.primitives.operation import Operation
@@ -65,7 +67,7 @@ def commit_if(context: Context, command: tuple[Any, ...]) -> Result:
         refusal = CONDITIONS[kind].refuse(context, *fields)
         if refusal is not None:
             return refusal
-    result = commit(context, command[:COMMIT_CONDITIONS_AT])
+    result = commit(context, command[:COMMIT_CONDITIONS_AT], command[COMMIT_CONDITIONS_AT])
     if result[STATUS_AT] == 0:
         for kind, *fields in command[COMMIT_CONDITIONS_AT]:
             apply = CONDITIONS[kind].apply
@@ -74,7 +76,7 @@ def commit_if(context: Context, command: tuple[Any, ...]) -> Result:
     return result
 
 
-def commit(context: Context, command: CommitCommand) -> Result:
+def commit(context: Context, command: CommitCommand, conditions: Sequence[Any] = ()) -> Result:
     """Makes all changes under one revision, and then the posts; or returns the first refusal."""
     _, _, _, _, txn_id, operations, expected, posts = command
     if txn_id:
@@ -90,7 +92,7 @@ def commit(context: Context, command: CommitCommand) -> Result:
         found = 0 if record is None else record.version
         if found != version:
             return int(Reason.CAS_MISMATCH), found
-    refusal = refuse_enqueues(context, posts) if context.quotas.queues else None
+    refusal = refuse_enqueues(context, posts, conditions) if context.quotas.queues else None
     if refusal is None and not put_all_plain(context, operations):
         if (
             not txn_id
