@@ -93,6 +93,7 @@ _OF_RUNS: Final[dict[object, Layout]] = {
 }
 _OF_RUNS[layouts.TRACKED] = (*_TO, _STEP, U64, FLAG, CommandListField(_OF_CLIENTS | _OF_RUNS, 1))
 _STARTS: Final = (run_ops.START, layouts.START_CHILD)
+_OF_OUTBOXES: Final = frozenset((*_WRITES, run_ops.START, layouts.ORIGIN_START))
 _DATA_AT: Final[dict[int, int]] = {
     **dict.fromkeys((*_STARTS, layouts.ORIGIN_START, layouts.ORIGIN_CHILD), layouts.START_INPUT_AT),
     layouts.ANSWER: layouts.ANSWER_OUTPUT_AT,
@@ -305,7 +306,9 @@ def carry_out(context: Context) -> None:
         if cancels and context.posts.room <= 0:
             context.posts.add(context, post, can_wait=True)
         else:
-            _apply(context, post)
+            result = _apply(context, post)
+            if post[CODE_AT] in _OF_OUTBOXES:
+                receipts.log_rejection(context, post, cast("Result", result))
 
 
 def _apply(context: Context, post: Fields) -> object:

@@ -57,6 +57,8 @@ class PartitionOutbox:
         self.room = ENTRY_ROOM
         self.rows = 0
         self.nbytes = 0
+        self.rejections = 0
+        """Posts without a receipt that this replica has rejected since its start."""
         self._changed = False
 
     @property

@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+import logging
 from typing import TYPE_CHECKING, Final
 
 from cluster.levels import WRITE_RECEIPTS
 from cluster.primitives.runs import layouts, steps
 from cluster.primitives.runs.moves import note, save
 from cluster.primitives.runs.record import LARGE, Run, find_run
-from cluster.state.commands import ARGUMENTS_AT, CODE_AT, STATUS_AT
+from cluster.state.commands import (
+    ARGUMENTS_AT,
+    CODE_AT,
+    NESTED_NAME_AT,
+    NESTED_NAMESPACE_AT,
+    STATUS_AT,
+)
 from flo.wire.limits import cut_text
+from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import (
     NAME_BYTES_MAX,
     NOTES_MAX,
@@ -26,6 +34,10 @@ if TYPE_CHECKING:
     from cluster.primitives.runs.layouts import Fields
     from cluster.state.commands import Result
 
+logger = logging.getLogger("flo.partition")
+
+_LOGGED_MAX: Final = 1000
+"""After so many rejections, a replica logs only one in so many."""
 _POST: Final = int(StepKind.POST)
 _ERRORS: Final[dict[object, bytes]] = {
     int(Reason.WRONG_TYPE): b"the stored value has another type",
@@ -63,13 +75,33 @@ def track(context: Context, run: Run, number: int, post: Fields, next_action: in
 def answer(context: Context, command: Fields, result: Result) -> None:
     """At the target, which has carried out the post of a TRACKED."""
     namespace, run_id, number, created_ms, is_awaited, _ = command[ARGUMENTS_AT:]
-    error = b""
-    if status := result[STATUS_AT]:
-        text = result[-1]
-        error = text if isinstance(text, bytes) else _ERRORS.get(status, b"code %r" % status)
-        error = cut_text(REJECTED + b": " + error, NAME_BYTES_MAX)
+    error = _error_of(result) if result[STATUS_AT] else b""
     if error or is_awaited:
         context.posts.add(context, (layouts.RECEIPT, namespace, run_id, number, created_ms, error))
+
+
+def log_rejection(context: Context, post: Fields, result: Result) -> None:
+    """For a write without a receipt, whose sender has been told that its commit succeeded."""
+    if not result[STATUS_AT]:
+        return
+    posts = context.posts
+    posts.rejections += 1
+    if posts.rejections <= _LOGGED_MAX or posts.rejections % _LOGGED_MAX == 0:
+        name: bytes = post[NESTED_NAME_AT]
+        logger.warning(
+            "partition %d: an outbox write to %.200r in namespace %r was %s (%d so far)",
+            posts.partition,
+            name.decode(errors="replace") if post[CODE_AT] < START else format_id(name),
+            post[NESTED_NAMESPACE_AT].decode(errors="replace"),
+            _error_of(result).decode(errors="replace"),
+            posts.rejections,
+        )
+
+
+def _error_of(result: Result) -> bytes:
+    status, text = result[STATUS_AT], result[-1]
+    error = text if isinstance(text, bytes) else _ERRORS.get(status, b"code %r" % status)
+    return cut_text(REJECTED + b": " + error, NAME_BYTES_MAX)
 
 
 def last_rejection(context: Context, run: Run) -> bytes:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.primitives.runs import posts
+from cluster.primitives.runs import posts, receipts
 from flo.wire.messages import run as wire
 from flo.wire.messages.core import KvGet, KvIncr, KvPut
 from flo.wire.messages.kv import TxnBegin
@@ -70,6 +70,17 @@ def test_receipts_reach_the_steps_that_ask_for_them(runs):
     assert (written.status, written.detail, count_of(runs, KEYS[0])) == (StepStatus.DONE, b"", 2)
     assert started.status == StepStatus.FAILED
     assert b"missing" in started.detail
+
+
+def test_a_rejection_without_a_receipt_is_logged(runs, caplog):
+    key, start = KEYS[0], runs.starting()._replace(function=b"missing")
+    runs.ask(wire.KvCommitWithOutbox(NS, 1, posts=(KvPut(NS, key, b"text"), start)))
+    assert "missing" in caplog.text
+    for _ in range(2):
+        runs.ask(wire.KvCommitWithOutbox(NS, 1, posts=(KvIncr(NS, key),) * 600))
+    logged = {each for each in caplog.messages if "partition 0: an outbox" in each}
+    assert len(logged) == receipts._LOGGED_MAX
+    assert f"'{key.decode()}' in namespace '{NS.decode()}' was rejected: the stored" in caplog.text
 
 
 def test_a_refused_post_stops_no_other(runs):
