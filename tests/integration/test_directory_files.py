@@ -85,8 +85,20 @@ def test_open_without_settings_keeps_the_limits_but_no_port_or_missing_file(data
         client.kv.put("large", bytes(2000))
     stored = json.loads((data / "embedded/settings.json").read_text())
     assert stored == {"limits.value_bytes_max": 1024}
+    assert f"{secret} is missing" in (data / "embedded/node.log").read_text()
     with FloClient.open(data, limits={}, timeout_ms=60_000) as client:
         client.kv.put("large", bytes(2000))
+
+
+@pytest.mark.nightly
+def test_open_without_settings_does_not_forget_a_missing_encryption_key(data, tmp_path):
+    key = new_secret(tmp_path)
+    visit(data, encryption_key_file=key, linger_s=0, **SMALL)
+    key.unlink()
+    with pytest.raises(ValidationError, match=r"encryption key .* limits=\{\}"):
+        visit(data)
+    assert str(key) in (data / "embedded/settings.json").read_text()
+    assert visit(data, limits={}) == 2
 
 
 @linux_only

@@ -1,6 +1,7 @@
 """The settings of a directory's node: those of `flo node`, but without addresses by default."""
 
 import json
+import logging
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -46,6 +47,8 @@ _NOT_KEPT = (
     *("node.access", "node.open", "node.trusted_networks", _LINGER.place),
 )
 
+_logger = logging.getLogger("flo.node")
+
 
 def checked(given: Mapping[str, Any], cwd: str) -> NodeSettings:
     """With absolute paths, and without units. Raises ConfigurationError."""
@@ -76,15 +79,14 @@ def has_peers(settings: NodeSettings) -> bool:
 
 
 def kept(last: NodeSettings) -> NodeSettings:
-    """For `open` without settings. A lone node drops its ports, and files that no longer exist."""
+    """For `open` without settings. A lone node drops its ports, and a missing secret file."""
     if has_peers(last):
         return last
-    return {
-        place: value
-        for place, value in last.items()
-        if not place.startswith(_NOT_KEPT)
-        and (_ROWS[place].metavar != "FILE" or os.path.exists(str(value)))
-    }
+    found = {place: value for place, value in last.items() if not place.startswith(_NOT_KEPT)}
+    if (path := found.get("node.secret_file")) and not os.path.exists(str(path)):
+        _logger.warning("%s is missing, so the setting secret_file is dropped", path)
+        del found["node.secret_file"]
+    return found
 
 
 def linger_s(settings: NodeSettings) -> float:
@@ -182,7 +184,9 @@ def _read_secret(path: Value | None, what: str) -> bytes | None:
     try:
         return None if path is None else load_secret(Path(str(path)), what)
     except SecretError as error:
-        raise ConfigurationError(str(error)) from error
+        raise ConfigurationError(
+            f"{error}. Provide that file, or pass other settings; limits={{}} resets all"
+        ) from error
 
 
 def _by_place(given: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
