@@ -7,16 +7,25 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
-from flo._rpc.environment import DIRECTORY_AT_IMPORT, is_under_pytest, names_django_settings
+from flo._rpc.environment import (
+    DIRECTORY_AT_IMPORT,
+    INHERITED_TEST_DIRECTORY,
+    export_test_directory,
+    is_under_pytest,
+    names_django_settings,
+)
 
 _PROGRAMS = ("manage.py", "django-admin", "django/__main__.py")
+_SUBPROCESS = -1
 
 
 def runner_id() -> int | None:
-    """None outside of Django's tests; the worker's number with `--parallel`, and otherwise 0."""
+    """None outside of Django's tests; the worker's number with `--parallel`, -1 in a test's
+    subprocess, and otherwise 0."""
+    inherited = _SUBPROCESS if INHERITED_TEST_DIRECTORY else None
     modules = sys.modules
     if "django.conf" not in modules:
-        return None
+        return inherited
     is_configured = getattr(getattr(modules["django.conf"], "settings", None), "configured", False)
     # Not `mail.outbox`, which a mail backend can also create in production.
     is_set_up = hasattr(getattr(modules.get("django.test.utils"), "_TestState", None), "saved_data")
@@ -26,23 +35,34 @@ def runner_id() -> int | None:
     is_pytest = has_project and "pytest_django.plugin" in modules and is_under_pytest()
     if is_set_up or is_command or is_pytest:
         return int(getattr(modules.get("django.test.runner"), "_worker_id", 0))
-    return None
+    return inherited
 
 
 def replaces_variable(directory: str) -> bool:
     """Whether tests run, and have not set FLO_EMBEDDED to a temporary directory themselves. A
     change alone proves nothing, as settings may load a `.env` file."""
-    if runner_id() is None:
+    if runner_id() is None or is_chosen_by_parent(directory):
         return False
+    return directory == DIRECTORY_AT_IMPORT or not _is_temporary(directory)
+
+
+def is_chosen_by_parent(directory: str) -> bool:
+    """Whether a test has given this subprocess a temporary directory of its own."""
+    return runner_id() == _SUBPROCESS and _is_temporary(directory)
+
+
+def _is_temporary(directory: str) -> bool:
     from tempfile import gettempdir
 
-    is_temporary = directory.startswith((f"{gettempdir()}/", f"{os.path.realpath(gettempdir())}/"))
-    return directory == DIRECTORY_AT_IMPORT or not is_temporary
+    return directory.startswith((f"{gettempdir()}/", f"{os.path.realpath(gettempdir())}/"))
 
 
 def temporary_directory() -> Path:
-    """The same for all tests of this runner, and deleted when it exits."""
-    return _directory_of(runner_id())
+    """The same for all tests of this runner and their subprocesses, and deleted when it exits."""
+    runner = runner_id()
+    directory = Path(INHERITED_TEST_DIRECTORY) if runner == _SUBPROCESS else _directory_of(runner)
+    export_test_directory(str(directory))
+    return directory
 
 
 def at_exit(action: Callable[[], object]) -> None:

@@ -29,6 +29,12 @@ DIRECTORY_ARGUMENTS = (
 """The arguments that apply to the client of a directory."""
 _TLS_FILES = ("FLO_TLS_CA", "FLO_CLIENT_CERT", "FLO_CLIENT_CERT_KEY")
 DIRECTORY_AT_IMPORT = os.environ.get("FLO_EMBEDDED")
+INHERITED_TEST_DIRECTORY = os.environ.get("FLO_DJANGO_TEST_DIRECTORY", "")
+
+
+def export_test_directory(directory: str) -> None:
+    """For the subprocesses of Django's tests."""
+    os.environ["FLO_DJANGO_TEST_DIRECTORY"] = directory
 
 
 def is_under_pytest() -> bool:

@@ -106,6 +106,8 @@ def _project() -> dict[str, Any]:
 
 
 def _is_project_directory(directory: object) -> bool:
+    if django_tests.is_chosen_by_parent(str(directory)):
+        return False
     own = _project().get("directory")
     return len({os.path.realpath(os.path.expanduser(str(each))) for each in (own, directory)}) == 1
 
@@ -124,3 +126,5 @@ def _forget_client(setting: str, **_: object) -> None:
 
 
 setting_changed.connect(_forget_client)
+if django_tests.runner_id() is not None:
+    django_tests.temporary_directory()  # A test may start a subprocess before its first client.

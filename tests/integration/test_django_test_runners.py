@@ -100,3 +100,16 @@ def test_the_variable_is_replaced_too(run):
 @pytest.mark.parametrize(("command", "opened"), [(DJANGO, "named"), ("django check", "data")])
 def test_the_setting_can_name_the_directory_for_tests(run, command, opened):
     assert run(command, {"directory": "data", "TEST": "named"}) == {opened}
+
+
+@pytest.mark.parametrize(("setting", "variable"), [(MEMBER, ""), (None, "data")])
+def test_a_subprocess_shares_the_temporary_directory(run, setting, variable):
+    more = """
+        import subprocess, sys
+        command = [sys.executable, "-c", "import shop; print(shop.client.kv.incr('n').value)"]
+        assert subprocess.check_output(command) == b"2\\n"
+        if settings.FLO_EMBEDDED is None:
+            own = os.environ | {"FLO_EMBEDDED": tempfile.mkdtemp()}
+            assert subprocess.check_output(command, env=own) == b"1\\n"
+"""
+    assert run(DJANGO, setting, more, FLO_EMBEDDED=variable) == set()

@@ -94,6 +94,7 @@ def unknown_variables(environment: Iterable[str], *, near_only: bool) -> list[st
     flo.
     """
     known = {setting.environment for setting in SETTINGS} | {CONFIG_ENVIRONMENT, KEY_ENVIRONMENT}
+    known.add("FLO_DJANGO_TEST_DIRECTORY")  # Set for the subprocesses of Django's tests.
     unknown = sorted(name for name in environment if name.startswith("FLO_") and name not in known)
     if not unknown:
         return []
