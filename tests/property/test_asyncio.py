@@ -209,18 +209,19 @@ async def test_a_timeout_that_steps_keep_costs_no_step(app):
 
 
 @pytest.mark.parametrize("has_wait", [False, True])
+@pytest.mark.parametrize("seconds", [1, 70])
 @simulated
-async def test_a_replay_times_out_after_the_same_steps_between_real_sleeps(app, has_wait):
+async def test_a_replay_times_out_after_the_same_steps_between_real_sleeps(app, has_wait, seconds):
     @app.function
     async def poll(ctx: Context) -> int:
         polls = 0
         if has_wait:
             listen(ctx)
         with suppress(TimeoutError):
-            async with asyncio.timeout(3.6):
+            async with asyncio.timeout(3.6 * seconds):
                 while True:
                     polls += await ctx.step(asyncio.sleep, 0, 1)
-                    await asyncio.sleep(1)
+                    await asyncio.sleep(seconds)
         await ctx.sleep(1)
         return polls
 
@@ -384,3 +385,36 @@ async def test_a_waiting_suspect_does_not_hold_up_the_next(app):
     del worker._begin
     await asyncio.wait_for(worker._serve_suspect(*taken), 1)
     assert (await run.status()).state == "running"
+
+
+@pytest.mark.parametrize("wait", [in_timeout, in_group, in_wait_for, by_event])
+@simulated
+async def test_a_timeout_that_passes_a_clean_up_is_not_retried(app, wait):
+    @app.function(backoff=(100, 100))
+    async def offer(ctx: Context) -> None:
+        try:
+            await wait(ctx)
+        finally:
+            await ctx.step(asyncio.sleep, 0)
+
+    _, run = await start(app, offer)
+    await asyncio.sleep(62)
+    assert (await run.status()).state == "failed"
+
+
+@pytest.mark.parametrize("is_of_asyncio", [False, True])
+@simulated
+async def test_another_timeout_after_a_caught_one_is_retried(app, is_of_asyncio):
+    is_slow = [False, True]
+
+    @app.function
+    async def offer(ctx: Context) -> None:
+        with suppress(TimeoutError):
+            await in_timeout(ctx)
+        await ctx.step(asyncio.sleep, 0)
+        if is_slow.pop():
+            await asyncio.wait_for(asyncio.sleep(5 * is_of_asyncio), 1)
+            raise TimeoutError
+
+    await result(*await start(app, offer))
+    assert not is_slow

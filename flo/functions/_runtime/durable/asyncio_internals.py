@@ -3,9 +3,11 @@
 import asyncio
 import inspect
 from collections.abc import Collection, Iterator, Sequence
+from traceback import walk_tb
 from types import FrameType
 from typing import Any
 
+_OF_TIMEOUTS = ("asyncio.timeouts", "asyncio.tasks")
 _MAKER_FRAMES = 8
 """How far up the stack the code is that has asked for a task."""
 
@@ -62,7 +64,7 @@ def is_in_as_completed() -> bool:
 def timeout_user(frame: FrameType) -> FrameType | None:
     """For a frame that sets a timer: the caller of `timeout`, `wait_for`, `wait` or `as_completed`.
     None if it is another timer. A task that consists of such a call is its own caller."""
-    if module_of(frame) not in ("asyncio.timeouts", "asyncio.tasks"):
+    if module_of(frame) not in _OF_TIMEOUTS:
         return None
     if frame.f_code.co_name == "sleep":
         return None
@@ -70,6 +72,11 @@ def timeout_user(frame: FrameType) -> FrameType | None:
     while frame is not outermost and frame.f_back and module_of(frame).startswith("asyncio."):
         frame = frame.f_back
     return frame
+
+
+def is_raised_by_asyncio(error: TimeoutError) -> bool:
+    modules = [module_of(frame) for frame, _ in walk_tb(error.__traceback__)]
+    return bool(modules) and modules[-1] in _OF_TIMEOUTS
 
 
 def is_event_loop(frame: FrameType) -> bool:

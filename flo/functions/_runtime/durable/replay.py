@@ -99,7 +99,9 @@ class _ParkedBranch:
 
 
 class _ParkedTimeout(_ParkedBranch):
-    __slots__ = ("expire",)
+    __slots__ = ("at_s", "expire")
+    at_s: float
+    """When it would expire if this replay had set it first."""
     expire: Callable[[], None] | None
     """None once it is cancelled."""
 
@@ -160,6 +162,7 @@ class Replay:
         "has_timed_out",
         "host",
         "is_cacheable",
+        "is_expiry_stored",
         "is_sealed",
         "journal",
         "matcher",
@@ -232,6 +235,8 @@ class Replay:
         self.has_due_timeouts = False
         self.has_timed_out = False
         """A durable timeout has expired, and the code has not used the context since."""
+        self.is_expiry_stored = False
+        """The latest timeout that has expired was durable."""
         self.is_cacheable = False
         """If the run can only wait, `drive` may leave its code alive."""
         self._resting: dict[asyncio.Future[Any], Any] | None = None
@@ -439,11 +444,11 @@ class Replay:
             raise
 
     def call_at_end(
-        self, entry: JournalStepEntry, expire: Callable[[], None]
+        self, entry: JournalStepEntry, expire: Callable[[], None], at_s: float
     ) -> Callable[[], None]:
         """Shows the end of a timeout in its turn. Returns what cancels that."""
         parked = _ParkedTimeout(Branch(self.tree, b""), (entry,))
-        parked.expire = expire
+        parked.expire, parked.at_s = expire, at_s
         if entry.turn:
             heappush(self._ready, (entry.turn, id(parked), parked))
         else:
@@ -723,6 +728,8 @@ class Replay:
         *_, parked = self._ready[0]
         if not (isinstance(parked, _ParkedTimeout) and self.matcher.lags_behind(*parked.entries)):
             return False
+        if self.tree.has_timers() and self._loop.time() < parked.at_s:
+            return True  # An `asyncio.sleep` takes as long as it did the first time.
         self._lagging_s = self._lagging_s or self._loop.time()
         return self._loop.time() - self._lagging_s < _CATCH_UP_IDLE_S
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from flo.functions._runtime.durable.asyncio_internals import (
     awaited_by,
     is_event_loop,
+    is_raised_by_asyncio,
     joined_by,
     module_of,
     timeout_user,
@@ -90,7 +91,7 @@ class Timeout:
     def _follow(self, entry: "JournalStepEntry") -> None:
         self._disarm()
         self.is_local = self.is_due = False
-        self._disarm = self._replay.call_at_end(entry, self.expire)
+        self._disarm = self._replay.call_at_end(entry, self.expire, self.at_s)
 
     def cancel(self) -> None:
         branch = self.branch
@@ -105,7 +106,7 @@ class Timeout:
         if self in self.branch.tree.timeouts:
             work = self._work
             self.cancel()
-            self._replay.has_timed_out = not self.is_local
+            self._replay.has_timed_out = self._replay.is_expiry_stored = not self.is_local
             self.branch.polls += not self.is_local
             work()
 
@@ -178,6 +179,15 @@ def store_open(replay: "Replay", *, is_suspending: bool) -> None:
         local = [each for each in local if each.is_durable]
     for each in local[: max(0, room)]:
         each.store()
+
+
+def is_stored_expiry(replay: "Replay", error: BaseException) -> bool:
+    """Whether it comes from a durable timeout, which each replay would meet again."""
+    if isinstance(error, BaseExceptionGroup):
+        return any(is_stored_expiry(replay, each) for each in error.exceptions)
+    return isinstance(error, TimeoutError) and (
+        replay.has_timed_out or (replay.is_expiry_stored and is_raised_by_asyncio(error))
+    )
 
 
 def install(loop: Any) -> None:

@@ -437,9 +437,7 @@ class FunctionRunAttempt:
             return ending
 
     def _ending_after(self, error: BaseException) -> TaskOutcome:
-        # Each replay would meet a durable timeout again.
-        has_expired = self._replay is not None and self._replay.has_timed_out
-        is_late = has_expired and BaseExceptionGroup("", [error]).subgroup(TimeoutError)
+        is_late = self._replay is not None and timers.is_stored_expiry(self._replay, error)
         if is_late or is_permanent(error):
             return TaskOutcome(NextRunAction.FAIL, describe(error))
         asked_ms = retry_delay_ms(error, self._host.gateway.now_ms())
