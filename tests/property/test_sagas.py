@@ -9,6 +9,7 @@ import pytest
 import flo.testing
 from flo import App, Context, NonRetryableError, StepError, current_run
 from flo.functions import blocking
+from flo.functions._runtime.durable import children
 from tests.property.sagas.bank import Bank
 from tests.property.sagas.trial import Trial
 from tests.property.sagas.world import simulated, start
@@ -500,3 +501,44 @@ async def test_only_edition_2_waits_for_a_first_undo_with_options(bank, edition)
     world, run = await start(app, order)
     await world.end_of(run)
     assert kinds(bank) == ([] if edition == 1 else ["charge", "refund"])
+
+
+@simulated
+async def test_other_runs_share_the_replacement_of_a_refunded_child(app, bank):
+    pay = app.function(keep=100)(bank.charge)
+
+    @app.function
+    async def order(ctx: Context, ships: bool | None) -> None:
+        await ctx.options(undo=bank.refund_key).call(pay, "goods", key="goods")
+        if not ships:
+            raise NonRetryableError("sold out")
+
+    world, run = await start(app, order)
+    await world.end_of(run)
+    for ships in (False, True, True):
+        await asyncio.sleep(60)
+        await world.end_of(await world.start(order, ships))
+    assert kinds(bank) == ["charge", "refund"] * 2 + ["charge"]
+    assert (len(bank.standing), bank.breaches, world.errors) == (1, [], [])
+
+
+@pytest.mark.parametrize("depth", [1, 2])
+@simulated
+async def test_a_rollback_waits_for_the_code_of_an_early_child(app, bank, monkeypatch, depth):
+    monkeypatch.setattr(children, "_COMPLETED_MAX", 2)
+
+    @app.function
+    async def child(ctx: Context, depth: int) -> None:
+        if depth == 2:
+            await ctx.call(child, 1)
+        elif depth:
+            await ctx.first(ctx.step(bank.charge, "a"), ctx.sleep(1))
+
+    @app.function
+    async def order(ctx: Context) -> None:
+        ctx.compensate(bank.refund_label, "a")
+        await ctx.map(child, [depth, 0, 0])
+        raise NonRetryableError("no")
+
+    world, run = await start(app, order, seconds=30)
+    assert ((await world.end_of(run)).rollback, kinds(bank)) == ("finished", ["charge", "refund"])

@@ -15,6 +15,8 @@ from flo.wire.messages.engine_terms import value_at
 from flo.wire.messages.run import Task
 from flo.wire.messages.run_rules import RunSchedulingRules
 
+_CUT = b"timed-out/cut-"
+
 
 def scope_of(task: Task, rules: RunSchedulingRules) -> bytes:
     """The prefix of the markers of a run, or with a limit of concurrency, of the run's key."""
@@ -24,7 +26,15 @@ def scope_of(task: Task, rules: RunSchedulingRules) -> bytes:
 
 def scope_of_cut(run: bytes) -> bytes:
     """That of any code which has outlasted its task. Only rollbacks wait for these."""
-    return b"timed-out/cut-%b/" % run.hex().encode()
+    return b"%b%b/" % (_CUT, run.hex().encode())
+
+
+async def runs_with_cut_code(gateway: Gateway) -> list[bytes]:
+    return [
+        bytes.fromhex(row.key.removeprefix(_CUT).partition(b"/")[0].decode())
+        for partition in range(gateway.partition_count)
+        for row in await system_keys.scan(gateway, partition, _CUT)
+    ]
 
 
 def _key_of(task: Task, rules: RunSchedulingRules) -> bytes:

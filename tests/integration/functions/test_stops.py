@@ -413,3 +413,23 @@ async def test_a_retry_from_a_step_keeps_the_earlier_ones_if_nothing_was_undone(
     await run.retry(from_step=1)
     await serve_ready(client, trip)
     assert ((await run.status()).state, log) == ("waiting", ["charge"])
+
+
+async def test_another_run_does_not_get_a_keyed_child_that_was_undone(node, client, app):
+    log = []
+
+    @app.function
+    async def pay() -> None:
+        log.append("charge")
+
+    @app.function
+    async def order(ctx: Context, ships: bool) -> None:
+        await ctx.options(undo=lambda *_: log.append("refund")).call(pay, key="order-7")
+        if not ships:
+            raise flo.NonRetryableError("sold out")
+
+    node.serve(app)
+    await end_of(await client.start(order, False))
+    for _ in range(2):
+        await (await client.start(order, True)).result(PATIENCE_S)
+    assert log == ["charge", "refund", "charge"]

@@ -42,11 +42,24 @@ async def has_code_left(gateway: Gateway, run: RunSummary) -> bool:
     return run.has_stopped_code or await insist(ask)
 
 
-def calls_among(steps: Iterable[Step]) -> list[Step]:
-    """All without a result, and the latest others: a completed child may have cut a step off."""
+async def calls_among(gateway: Gateway, steps: Iterable[Step]) -> list[Step]:
+    """Those to look at. A completed child may have cut a step off, but there may be too many to
+    read, so earlier ones count only if a marker leads to them."""
     calls = [each for each in steps if each.kind == StepKind.CALL and each.child]
     completed = [each for each in calls if each.status == StepStatus.DONE]
-    return [each for each in calls if each.status != StepStatus.DONE] + completed[-_COMPLETED_MAX:]
+    if earlier := completed[:-_COMPLETED_MAX]:
+        marked = await _marked_with_ancestors(gateway)
+        completed[:-_COMPLETED_MAX] = [each for each in earlier if each.child in marked]
+    return [each for each in calls if each.status != StepStatus.DONE] + completed
+
+
+async def _marked_with_ancestors(gateway: Gateway) -> set[bytes]:
+    found: set[bytes] = set()
+    for run in await insist(partial(markers.runs_with_cut_code, gateway)):
+        while run and run not in found:
+            found.add(run)
+            run = (await read(gateway, run, whole=True)).parent
+    return found
 
 
 async def obstacle_of(
@@ -79,7 +92,7 @@ async def obstacle_of(
             steps = await insist(partial(gateway.steps, child.run, (), child.step_count))
     found = [
         await obstacle_of(gateway, each, continued_ms, seen, has_undo=False)
-        for each in calls_among(steps)
+        for each in await calls_among(gateway, steps)
         if each.child not in seen
     ]
     return max(filter(None, found), key=lambda each: each.is_awaited, default=None)

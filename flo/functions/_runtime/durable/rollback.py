@@ -17,6 +17,7 @@ from flo.functions._runtime.durable.replay import Replay
 from flo.functions._runtime.durable.saga import Compensation
 from flo.functions._runtime.interruption.time_limits import TIMEOUT_ERROR
 from flo.functions._runtime.task.journal import GO_ON, JournalStepEntry, TaskOutcome
+from flo.functions._store import undone_children
 from flo.functions._store.step_ids import (
     LEFT,
     REPEAT,
@@ -154,7 +155,7 @@ class Rollback(Replay):
             for step_id, name in places or [(b"", b"a step")]:
                 yield RUNNING + step_id, name, children.Obstacle("its code is still executing")
         with_undo = {step_id for effect in journal.effects.values() for step_id in effect.ids}
-        for call in children.calls_among(current):
+        for call in await children.calls_among(gateway, current):
             has_undo = call.id in with_undo
             if it := await children.obstacle_of(
                 gateway, call, continued_ms, seen, has_undo=has_undo
@@ -223,6 +224,10 @@ class Rollback(Replay):
             for at, call in enumerate(calls.values()):
                 if end := await self._end_of_call(call):
                     undo_id = b"%b%b/%d" % (UNDO, step_id, at)
+                    is_new = undo_id not in self.journal.stored
+                    if (name := effect.keyed_function) and is_new and end.output is not None:
+                        gateway = self.host.gateway
+                        await insist(partial(undone_children.mark, gateway, name, call.child))
                     await self._execute(undo_id, given(end, value), format_id(call.child))
 
     async def _undo_cut(self, run_probe: RunProbe) -> None:

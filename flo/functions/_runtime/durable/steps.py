@@ -4,11 +4,12 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from functools import lru_cache
+from functools import lru_cache, partial
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from zlib import crc32
 
+from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
 from flo._worker.handler import retry_delay_ms
 from flo._worker.postponing import is_refusal, log_postponed, note_of
@@ -31,7 +32,7 @@ from flo.functions._runtime.task.received_events import data_of_wait, event_of_w
 from flo.functions._runtime.user_code.scope import RunningAttempt, TaskScope, running
 from flo.functions._runtime.user_code.tracebacks import format_step
 from flo.functions._runtime.worker.host import is_async
-from flo.functions._store import topics
+from flo.functions._store import topics, undone_children
 from flo.functions._store.event_records import Event
 from flo.functions._store.gateway import Target, result_codec, verify_input
 from flo.functions._store.step_fingerprints import PAGE_STEPS, StepFingerprint
@@ -508,11 +509,29 @@ async def call(
     journal = replay.journal
     if (effect := journal.effects.get(place.id)) and (effect.is_sure or effect.is_guessed):
         # A rollback has undone the child with this key, so its result no longer holds.
-        while journal.salts.get(start.run, journal.round) < journal.round:
+        is_shared = bool(effect.keyed_function) and place.id not in journal.stored
+        while journal.salts.get(start.run, journal.round) < journal.round or (
+            is_shared and await _is_undone(replay, place, start.run)
+        ):
             start = with_key(key=f"after-{format_id(start.run)}")
     new = NewStep(*place, _OPEN, ms=ms, child=start.run)
     entry = await _wait(replay, new, _call_message(target, start, inherits=inherits))
     return _outcome(replay, entry, result_codec(target), "result")
+
+
+async def _is_undone(replay: Replay, place: StepHeader, child: bytes) -> bool:
+    """By the rollback of any run. To the driver, the request is a running step."""
+    await replay.begin(place.id)
+    branch = replay.branch()
+    replay.running += 1
+    replay.tree.hold(branch)
+    current.set(None)
+    try:
+        return await insist(partial(undone_children.renew, replay.host.gateway, child))
+    finally:
+        current.set(branch)
+        replay.tree.loose.add(branch)
+        replay.running -= 1
 
 
 def _mark_of_input(replay: Replay, value: object, rules: StepOptions) -> StepFingerprint:
