@@ -25,7 +25,7 @@ from cluster.state.store import ReadTransaction, Table
 from flo.wire.messages.run import bytes_of_origin
 from flo.wire.messages.run_edits import EDITED, bytes_of_edited
 from flo.wire.messages.run_tags import tags_in
-from flo.wire.run_terms import EVENT_CURSORS, HISTORY_MAX, TIMELINE_MAX
+from flo.wire.run_terms import EVENT_CURSORS, HISTORY_MAX, TIMELINE_MAX, StepKind
 
 
 def keys_of(txn: ReadTransaction, table: Table) -> list[bytes]:
@@ -116,7 +116,7 @@ def _audit_run(txn: ReadTransaction, run: Run) -> None:
     assert not {name for name, _ in messages} & {step.name for step in receivers}
     first_ms = min((step.ended_ms for step in waits if step.ended_ms), default=0)
     if run.wake_ms != first_ms:
-        assert steps.first_wait(txn, run).kind == steps.EVENT
+        assert steps.first_wait(txn, run).kind in (StepKind.EVENT, StepKind.SLEEP)
         assert first_ms < run.wake_ms <= first_ms + wait_timeouts.PATIENCE_MS
     assert (run.messages, run.callers) == (len(messages), len(found(rows.CALLER)))
     birth = rows.need(txn, run, rows.BIRTH)
