@@ -3,18 +3,20 @@
 An event reaches its wait a moment after it was emitted, or much later while an engine restarts. So
 a wait for one is *overdue* first: a system key asks the follower, which answers with a HEAR without
 data once it has delivered all earlier events. Meanwhile `wake_ms` is the end of the patience.
+A sleep beside such a wait may be its rival or its `asyncio.timeout`, and is treated alike.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import OVERDUE_WAITS
+from cluster.levels import OVERDUE_SLEEPS, OVERDUE_WAITS
 from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.system import system_namespace
 from cluster.primitives.runs import rows, steps, system
 from cluster.primitives.runs.moves import save
 from flo.wire.messages.event_keys import EVENT_CURSOR, overdue_key
+from flo.wire.run_terms import StepKind
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -23,16 +25,25 @@ if TYPE_CHECKING:
 
 PATIENCE_MS: Final = 3_600_000
 """So long after its time a wait ends even if no follower has answered."""
+_SLEEP: Final = int(StepKind.SLEEP)
 
 
 def end_due(context: Context, run: Run, delivered_ms: int = 0) -> None:
     """All events up to `delivered_ms` have reached the run."""
+    holds_sleeps = context.level >= OVERDUE_SLEEPS
     while 0 < run.wake_ms <= context.stamp_ms and context.posts.room > 0:
         step = steps.first_wait(context.txn, run)
-        if step.kind == steps.EVENT and step.ended_ms > delivered_ms and _asks(context, run, step):
+        is_held = step.kind == steps.EVENT
+        if holds_sleeps and step.kind == _SLEEP and step.ended_ms > delivered_ms:
+            is_held = holds_sleeps = run.waits > 1 and _awaits_event(context.txn, run)
+        if is_held and step.ended_ms > delivered_ms and _asks(context, run, step):
             break
         steps.end_wait(context, run, step, steps.ELAPSED)
     steps.wake(context, run)
+
+
+def _awaits_event(txn: ReadTransaction, run: Run) -> bool:
+    return any(len(row) > rows.WAIT_LISTENER_AT for _, row in rows.scan(txn, run, rows.WAIT))
 
 
 def _asks(context: Context, run: Run, step: steps.Step) -> bool:
@@ -59,6 +70,8 @@ def hear(context: Context, run: Run, number: int, position: bytes, data: bytes) 
         step = steps.read_step(context.txn, run, number)
         is_wait = step.status == steps.OPEN and step.kind == steps.EVENT
         if not (is_wait and 0 < step.ended_ms < at_ms and step.ended_ms <= context.stamp_ms):
+            if is_wait and context.level >= OVERDUE_SLEEPS and run.waits > 1:
+                _end_earlier(context, run, at_ms)
             return False
         at_ms = step.ended_ms
     if run.waits:
@@ -66,6 +79,15 @@ def hear(context: Context, run: Run, number: int, position: bytes, data: bytes) 
         end_due(context, run, at_ms)
         save(context, run)
     return True
+
+
+def _end_earlier(context: Context, run: Run, at_ms: int) -> None:
+    """Ends the waits whose time was over before an event. The timer looks at the others again."""
+    run.wake_ms = _first_ms(context.txn, run)
+    while 0 < run.wake_ms < min(at_ms, context.stamp_ms + 1) and context.posts.room > 0:
+        steps.end_first_wait(context, run, steps.ELAPSED)
+    steps.wake(context, run)
+    save(context, run)
 
 
 def is_overdue(txn: ReadTransaction, run: Run) -> bool:

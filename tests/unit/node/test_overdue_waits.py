@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.levels import OVERDUE_WAITS, encode_level
+from cluster.levels import OVERDUE_SLEEPS, OVERDUE_WAITS, encode_level
 from cluster.primitives.runs.wait_timeouts import PATIENCE_MS
 from flo.functions._store.followers import position_of
 from flo.wire.messages import engine
@@ -75,3 +75,27 @@ def test_below_the_level_it_times_out_at_once(monkeypatch):
     runs = Runs()
     runs.define()
     assert statuses(runs, past_the_deadline(runs)[0]) == [ELAPSED]
+
+
+@pytest.mark.parametrize(("late_ms", "orders"), [(0, [1, 2]), (1, [2, 1])])
+def test_the_time_of_the_emit_decides_against_a_rival_sleep(runs, late_ms, orders):
+    run, deadline_ms = past_the_deadline(runs, sleep(1000), ms=9000)
+    assert statuses(runs, run) == [OPEN, OPEN]
+    hear(runs, run, deadline_ms - 8000 + late_ms, b"{}")
+    runs.advance(0.1)
+    assert statuses(runs, run) == [DONE, ELAPSED]
+    assert [step.order for step in runs.get(run).steps] == orders
+
+
+def test_an_answer_ends_a_rival_sleep(runs):
+    run, deadline_ms = past_the_deadline(runs, sleep(1000), ms=9000)
+    hear(runs, run, deadline_ms - 8000)
+    assert statuses(runs, run) == [OPEN, ELAPSED]
+
+
+def test_below_its_level_a_rival_sleep_ends_at_once(monkeypatch):
+    earlier = encode_level(OVERDUE_SLEEPS - 1, "")
+    monkeypatch.setattr(small_cluster, "encode_level", lambda *_: earlier)
+    runs = Runs()
+    runs.define()
+    assert statuses(runs, past_the_deadline(runs, sleep(1000), ms=9000)[0]) == [OPEN, ELAPSED]
