@@ -34,10 +34,13 @@ def is_scalar(value: object) -> bool:
     return kind in _SCALARS or (kind.__module__, kind.__name__) in AS_TEXT
 
 
-def change_of(before: Any, after: Any, *, widens: bool = False) -> ValueDifference | None:
+def change_of(
+    before: Any, after: Any, *, widens: bool = False, zones: bool = False
+) -> ValueDifference | None:
     """The first place where the two differ in type or value. An int may become an equal float, as
     it may for a type checker. With `widens`, a scalar's subclass may become that scalar, and a
-    dataclass its own subclass, as validators make it."""
+    dataclass its own subclass, as validators make it. With `zones`, a time zone may not become
+    its offset, unless that never changes."""
     kind: type = type(before)
     if kind is not type(after) and not (widens and _field_names(kind) and isinstance(after, kind)):
         if widens and kind is not bool and is_scalar(after):
@@ -51,12 +54,14 @@ def change_of(before: Any, after: Any, *, widens: bool = False) -> ValueDifferen
         for name, one, other in pairs:
             if type(one) is type(other) and type(one) in SIMPLE and one == other:
                 continue
-            if change := change_of(one, other, widens=widens):
+            if change := change_of(one, other, widens=widens, zones=zones):
                 return change._replace(path=(name, *change.path))
         return None
     elif type(before) is datetime and type(after) is datetime and before.tzinfo and after.tzinfo:
         # `==` is false for all times in the hour that a change of the clocks repeats.
         is_same = not before - after
+        if zones and before.tzinfo.utcoffset(None) is None:
+            is_same &= before.tzinfo == after.tzinfo
     else:
         is_same = before == after
     return None if is_same else ValueDifference((), before, after)
