@@ -2,6 +2,7 @@
 
 import inspect
 import json
+import logging
 from collections import abc
 from collections.abc import Callable
 from enum import Enum
@@ -29,6 +30,8 @@ _write = json.JSONEncoder(
 _decoder = json.JSONDecoder()
 _UNCHANGING = (str, int, bool, NoneType)
 
+_logger = logging.getLogger("flo")
+
 
 def _read(text: str) -> object:
     """Like `json.loads`, whose two searches for spaces cost more than a short document."""
@@ -52,6 +55,7 @@ class Codec(Generic[_T]):
                 " dataclass, TypedDict or pydantic model at the top level of a module"
             ) from None
         self._is_plain = annotation in (None, Any, *_UNCHANGING)
+        self._has_warned = False
         self.annotation = annotation
         self.may_vary: bool | None = None
         """What `defaults.may_vary` has found."""
@@ -83,11 +87,12 @@ class Codec(Generic[_T]):
             return
         back = self.decode(data, what)
         try:
-            if (change := change_of(value, back)) is not None:
+            if (change := change_of(value, back, zones=not self._has_warned)) is not None:
                 change = change_of(value, back, widens=True)
                 if change is None:
                     # Code may rely on an enum's identity, unless the annotation says str or int.
                     self._dump_without_enums(value)
+                    self._warn_of_zone(value, back, what)
         except Exception as error:  # Also those of the program's `__eq__`.
             raise _invalid(what, error) from None
         if change is not None:
@@ -98,6 +103,17 @@ class Codec(Generic[_T]):
             for part in reversed(change.path):
                 mismatch.below(part)
             raise _invalid(what, mismatch)
+
+    def _warn_of_zone(self, value: object, back: object, what: str) -> None:
+        """No refusal, since released programs store such times."""
+        if not self._has_warned and (lost := change_of(value, back, widens=True, zones=True)):
+            self._has_warned = True
+            _logger.warning(
+                "%s has the time zone %s, but only its UTC offset is stored, so adding days ignores"
+                " daylight saving: pass the time in UTC, and call astimezone where it is used",
+                what,
+                getattr(lost.before, "tzinfo", None),
+            )
 
 
 class _BytesCodec(Codec[bytes]):

@@ -21,7 +21,7 @@ import pydantic
 import pytest
 
 from flo import ValidationError
-from flo.functions._store.values import UNKNOWN, codec_of
+from flo.functions._store.values import UNKNOWN, Codec, codec_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,6 +206,14 @@ def test_equal_numbers_and_times_are_not_refused():
     assert back(float, 0) == 0
     repeated = datetime(2030, 10, 27, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Berlin"))
     assert back(datetime, repeated).timestamp() == repeated.timestamp()
+
+
+@pytest.mark.parametrize(("zone", "warnings"), [("Europe/Berlin", 1), ("UTC", 0)])
+def test_a_zone_that_becomes_an_offset_is_logged_once(caplog, zone, warnings):
+    codec, value = Codec(list[datetime]), [datetime(2030, 3, 15, 9, tzinfo=ZoneInfo(zone))]
+    for _ in range(2):
+        codec.verify(value, codec.encode(value, "the input"), "the input")
+    assert caplog.text.count(f"the input has the time zone {zone}") == warnings
 
 
 NOON = datetime(2030, 1, 1, 12, tzinfo=UTC)
