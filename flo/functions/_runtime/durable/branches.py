@@ -121,6 +121,8 @@ class BranchTree:
         self.new_timeout: Callable[..., Timeout] | None = None
         """Of a run whose timeouts are durable."""
         self.timeouts: dict[Timeout, None] = {}
+        self.is_expiry_stored = False
+        """The latest timeout that has expired was durable."""
         self.timers: dict[object, asyncio.Handle] = {}
         """The other timers of the branches."""
 

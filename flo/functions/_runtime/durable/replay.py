@@ -162,7 +162,6 @@ class Replay:
         "has_timed_out",
         "host",
         "is_cacheable",
-        "is_expiry_stored",
         "is_sealed",
         "journal",
         "matcher",
@@ -235,8 +234,6 @@ class Replay:
         self.has_due_timeouts = False
         self.has_timed_out = False
         """A durable timeout has expired, and the code has not used the context since."""
-        self.is_expiry_stored = False
-        """The latest timeout that has expired was durable."""
         self.is_cacheable = False
         """If the run can only wait, `drive` may leave its code alive."""
         self._resting: dict[asyncio.Future[Any], Any] | None = None

@@ -106,7 +106,7 @@ class Timeout:
         if self in self.branch.tree.timeouts:
             work = self._work
             self.cancel()
-            self._replay.has_timed_out = self._replay.is_expiry_stored = not self.is_local
+            self._replay.has_timed_out = self.branch.tree.is_expiry_stored = not self.is_local
             self.branch.polls += not self.is_local
             work()
 
@@ -186,7 +186,7 @@ def is_stored_expiry(replay: "Replay", error: BaseException) -> bool:
     if isinstance(error, BaseExceptionGroup):
         return any(is_stored_expiry(replay, each) for each in error.exceptions)
     return isinstance(error, TimeoutError) and (
-        replay.has_timed_out or (replay.is_expiry_stored and is_raised_by_asyncio(error))
+        replay.has_timed_out or (replay.tree.is_expiry_stored and is_raised_by_asyncio(error))
     )
 
 
