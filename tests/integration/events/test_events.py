@@ -367,3 +367,15 @@ async def test_a_moved_clock_finds_the_engine_busy_until_its_first_request(node,
         while supervisor.running is None or not supervisor.running.was_heard():  # noqa: ASYNC110
             await asyncio.sleep(0)
     assert was_busy(supervisor)
+
+
+async def test_the_follower_ends_sleeps_beside_a_wait_for_an_event(node, client, app):
+    @app.function
+    async def remind(ctx: Context) -> bool:
+        paid = asyncio.create_task(ctx.wait_for("paid"))
+        for _ in range(3):
+            await ctx.sleep(0.05)
+        return paid.done()
+
+    node.serve(app)
+    assert await (await client.start(remind)).result(PATIENCE_S) is False
