@@ -267,7 +267,8 @@ class Context:
             undo: The compensation of each step, call or child of a map. It gets the result, or None
                 if there is none, and then the step's arguments or the child's input. It has the
                 settings that the context had before this call. It also runs for a child that has
-                rolled itself back.
+                rolled itself back. Once it begins to undo a keyed child's result, later calls with
+                `undo` and that key share a new child; other calls and starts still get the old one.
 
         Example:
             def careful(ctx: Context) -> None:
@@ -319,10 +320,11 @@ class Context:
         """Registers a compensation, which undoes earlier work if the run fails permanently.
 
         Prefer `options(undo=...)` for a step or call. With `compensate_on_cancel`, Flo guesses from
-        bytecode which one this call follows, or else precedes. Only if that is unambiguous does
-        `undo` get its idempotency key. It also executes if that one was cut off, except for a child
-        that has rolled itself back. A step without a result is repeated first, for up to 5 minutes
-        or its longer `timeout`. After a failed step this call is not reached.
+        bytecode which one this call follows, or else precedes: between two steps, it belongs to the
+        first unless that has a compensation. If the guess is unambiguous, `undo` gets that one's
+        idempotency key. It also executes if that one was cut off, except for a child that has
+        rolled itself back. A step without a result is repeated first, for up to 5 minutes or its
+        longer `timeout`. After a failed step this call is not reached.
 
         The rollback is unfinished if a step lacks its result and is ambiguous or has timed out with
         `attempts=1`; if `undo` gets None for a child's missing result; if steps in a `gather` or
@@ -402,7 +404,8 @@ class Context:
             The child's result.
 
         Raises:
-            StepError: The child ended without a result.
+            StepError: The child ended without a result, also if a debounce has replaced it. The
+                child's own status says whether its rollback has finished.
             WaitTimeoutError: The timeout set with `options` elapsed.
 
         Example:
