@@ -1,6 +1,6 @@
-"""Notices the coroutines that a plain handler creates and drops, whose work never happens.
+"""Notices the calls of the async client that a plain handler never awaits.
 
-No code of such a coroutine runs, and a program's filters may hide Python's warning. So this wraps
+No code of their coroutines runs, and a program's filters may hide Python's warning. So this wraps
 the function that CPython calls to issue that warning.
 """
 
@@ -9,6 +9,7 @@ import sys
 import warnings
 from collections.abc import Callable
 from functools import cache
+from pathlib import Path
 from threading import local
 from typing import TYPE_CHECKING
 
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from types import CoroutineType
 
 _HOOK = "_warn_unawaited_coroutine"
+_PACKAGE = f"{Path(__file__).parents[1]}/"
 _of_thread = local()
 
 
@@ -41,7 +43,8 @@ def _install_hook() -> None:
     warn = vars(warnings).get(_HOOK)
 
     def note(work: "CoroutineType[object, object, object]") -> None:
-        if work.cr_origin and asyncio._get_running_loop() is None:
+        is_own = work.cr_code.co_filename.startswith(_PACKAGE)
+        if is_own and work.cr_origin and asyncio._get_running_loop() is None:
             _of_thread.dropped = work.__qualname__
         if warn is not None:
             warn(work)

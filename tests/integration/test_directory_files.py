@@ -91,14 +91,12 @@ def test_open_without_settings_keeps_the_limits_but_no_port_or_missing_file(data
 
 
 @pytest.mark.nightly
-def test_open_without_settings_does_not_forget_a_missing_encryption_key(data, tmp_path):
+def test_open_without_settings_reports_a_missing_encryption_key(data, tmp_path):
     key = new_secret(tmp_path)
     visit(data, encryption_key_file=key, linger_s=0, **SMALL)
     key.unlink()
-    with pytest.raises(ValidationError, match=r"encryption key .* limits=\{\}"):
-        visit(data)
-    assert str(key) in (data / "embedded/settings.json").read_text()
-    assert visit(data, limits={}) == 2
+    assert visit(data) == 2
+    assert f"{key} is missing" in (data / "embedded/node.log").read_text()
 
 
 @linux_only

@@ -79,13 +79,14 @@ def has_peers(settings: NodeSettings) -> bool:
 
 
 def kept(last: NodeSettings) -> NodeSettings:
-    """For `open` without settings. A lone node drops its ports, and a missing secret file."""
+    """For `open` without settings. A lone node drops its ports, and files that no longer exist."""
     if has_peers(last):
         return last
     found = {place: value for place, value in last.items() if not place.startswith(_NOT_KEPT)}
-    if (path := found.get("node.secret_file")) and not os.path.exists(str(path)):
-        _logger.warning("%s is missing, so the setting secret_file is dropped", path)
-        del found["node.secret_file"]
+    for place, path in list(found.items()):
+        if _ROWS[place].metavar == "FILE" and not os.path.exists(str(path)):
+            _logger.warning("%s is missing, so %s is dropped: pass it to open again", path, place)
+            del found[place]
     return found
 
 
@@ -184,9 +185,7 @@ def _read_secret(path: Value | None, what: str) -> bytes | None:
     try:
         return None if path is None else load_secret(Path(str(path)), what)
     except SecretError as error:
-        raise ConfigurationError(
-            f"{error}. Provide that file, or pass other settings; limits={{}} resets all"
-        ) from error
+        raise ConfigurationError(str(error)) from error
 
 
 def _by_place(given: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:

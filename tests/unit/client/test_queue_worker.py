@@ -267,7 +267,7 @@ async def test_a_plain_handler_that_drops_a_coroutine_acknowledges_nothing(
 async def test_a_plain_handler_may_free_the_coroutine_of_another_thread(
     there: Scripted, queue: FakeQueue
 ) -> None:
-    garbage = [asyncio.sleep(0)]
+    garbage = [there.client.kv.get("k")]
     queue.put(1)
     async with there.client.new_queue_worker(queue="mail", handler=lambda _: garbage.clear()) as it:
         running = asyncio.create_task(it.start())
