@@ -59,7 +59,6 @@ from cluster.repair.rollback_files import plan_divergence
 from cluster.repair.scrubbing import Scrubber
 from cluster.routing import draining
 from cluster.routing.isolation import Isolation
-from cluster.routing.turn_delay import TurnDelay
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.util.addresses import Address
 from cluster.util.clock import Clock, SystemClock
@@ -160,7 +159,6 @@ class NodeCore:
     async def start(self) -> None:
         """Starts to serve, after `join` and `open` if nobody has called them; raises as they do."""
         self._loop = asyncio.get_running_loop()
-        self._turn_delay = TurnDelay(self._loop.call_soon, self._clock)
         if not hasattr(self, "_data"):
             await self.join()
             self.open()
@@ -405,7 +403,7 @@ class NodeCore:
             self._network,
             self._executors[0],
             self._executors[1],
-            self._turn_delay.call_soon,
+            self._loop.call_soon,
             self._loop.call_soon_threadsafe,
             self._loop.call_later,
             self._executors[2],
@@ -487,8 +485,9 @@ class NodeCore:
     def _new_gateway(self, topology: Topology, handler: NodePeerHandler) -> Gateway:
         config = self.config
         flo = partial(FloHandler, v1_append=config.v1_append, v1_assignment=config.v1_assignment)
-        pool = CommandBatcher(self.router, self._turn_delay.before_turn, self._in_flight)
-        self._turn_delay.count_commands = pool.count_waiting
+        gatherer = self._parts.turns.gatherer
+        pool = CommandBatcher(self.router, gatherer.before_turn, self._in_flight)
+        gatherer.count_commands = pool.count_waiting
         server = RespServerState(config, self._clock, SystemRandom(), self._parts.broadcast)
         server.voter_count = lambda: min([len(each) for each in topology.replicas])
         server.cursors = self._parts.cursors

@@ -510,7 +510,7 @@ class NodeAssembly:
         return self._maker.commands_budget.taken + self._maker.commands_budget.large_taken
 
     def request_turn(self, partition: int) -> None:
-        """Notes that a partition has work; a turn runs before the event loop polls again."""
+        """Notes that a partition has work; the next turn does it."""
         found = self.groups.get(partition)
         if found is not None:
             self.turns.request(found)

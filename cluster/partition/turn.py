@@ -10,6 +10,9 @@ Each iteration, called a turn, handles everything that has arrived since the las
     6  apply                 only entries that are committed and synced here; see `Replica`
     7  answer clients
 
+A turn is put off while more input is ready (`gathering.py`). Meanwhile, steps 4 to 7 run for the
+entries that a majority has acknowledged, so that their callers' next commands can join the turn.
+
 A fast disk is synced on the event loop. A slow one, or much data, is synced in a thread: steps 4
 to 7 follow when it returns, and meanwhile turns continue with work that needs no disk.
 
@@ -24,6 +27,7 @@ from math import inf
 from typing import TYPE_CHECKING, Final, Protocol
 
 from cluster.gate.counts import Histogram
+from cluster.partition.gathering import InputGatherer
 from cluster.peers.packing import pack_message
 from cluster.storage.wal_errors import WalFull
 
@@ -122,7 +126,6 @@ class WalSyncAndSendLoop:
         self._wal = wal
         self._network = network
         self._clock = clock
-        self._call_soon = call_soon
         self._call_soon_threadsafe = call_soon_threadsafe
         self._on_failure = on_failure
         self._requested: dict[Partition, None] = {}
@@ -131,8 +134,6 @@ class WalSyncAndSendLoop:
         """Partitions whose records are in the sync in progress."""
         self._waiting: dict[Partition, None] = {}
         """Partitions whose records wait for the next sync."""
-        self._scheduled = False
-        """Whether `_run` is queued on the event loop; it is queued at most once."""
         self._stopped = False
         """Set by `stop` or by a failure, and never cleared: the loop runs no further iteration."""
         self._in_flight: PendingWalSync | None = None
@@ -154,14 +155,13 @@ class WalSyncAndSendLoop:
         iteration, after the responses."""
         self.count = 0
         """The number of Raft loop iterations since the node started."""
+        self.gatherer = InputGatherer(call_soon, clock, self._run, self._answer_committed)
 
     def request(self, partition: "Partition") -> None:
-        """Notes that `partition` has work; an iteration of the Raft loop runs before the event loop
-        polls again."""
+        """Notes that `partition` has work for the next iteration of the Raft loop."""
         self._requested[partition] = None
-        if not self._scheduled and not self._stopped:
-            self._scheduled = True
-            self._call_soon(self._run)
+        if not self._stopped:
+            self.gatherer.add()
 
     def tick(self) -> None:
         """Retries log writes and the creation of the next segment after a full disk. Nothing else
@@ -187,7 +187,6 @@ class WalSyncAndSendLoop:
         self._stopped = True
 
     def _run(self) -> None:
-        self._scheduled = False
         if self._stopped:
             return
         self.count += 1
@@ -211,6 +210,25 @@ class WalSyncAndSendLoop:
         except Exception as error:
             # A failed sync may have dropped the data, so never sync again: stop. Any other
             # exception is a bug that lost work of this turn: stop as well.
+            self._fail(error)
+        self._end_turn()
+
+    def _answer_committed(self) -> None:
+        if self._stopped:
+            return
+        committed: dict[Partition, None] = {}
+        try:
+            for partition in self._requested:
+                group = partition.group
+                if group.is_leader and group.applied_index < group.last_index:
+                    partition.count_durable()
+                    is_ready = group.applied_index < group.commit_index
+                    if is_ready and not partition.applying.has_long_work:
+                        committed[partition] = None
+            if not committed:
+                return
+            self._finish(committed)
+        except Exception as error:
             self._fail(error)
         self._end_turn()
 
