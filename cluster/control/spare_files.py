@@ -1,4 +1,4 @@
-"""Spare copies of `bootstrap_config.json` and `members.json`, without which a node cannot find its
+"""Spare copies of `founding.json` and `members.json`, without which a node cannot find its
 cluster.
 
 Earlier releases do not update them. That is safe for these two files: the replicas have the level,

@@ -26,8 +26,8 @@ BUSY_FLUSH_EVERY_S: Final = 10.0
 """The flush interval of a partition that has many unflushed changes and is still applying
 entries."""
 MACHINE_BYTES: Final = 64 << 20
-"""A machine's memory budget for unflushed changes. Up to a quarter more is used while a flush is in
-progress."""
+"""A machine's memory budget for unflushed changes. During a flush, pacing usually keeps the excess
+under a quarter. At an excess of half, replicas flush in one commit."""
 PARTITION_BYTES: Final = 24 << 20
 """A partition is flushed when its unflushed changes reach this size. More would slow down scans,
 which keep the changed keys sorted."""

@@ -2,7 +2,7 @@
 
 A door that builds the requests of `messages` itself, as the in-process client does, passes them
 through `checked`. The codec of v1 defines the result: it encodes the request and decodes it again.
-That takes long, so most requests have a rule (`kv_rules`, `queue_rules`, `stream_rules`) that says
+That takes long, so most requests have a rule (`rules.py` in `kv`, `queue` and `stream`) that says
 whether the codec would return them unchanged. A rule that returns False, or raises the error of a
 check that it shares with the decoder, leaves the request to the codec.
 

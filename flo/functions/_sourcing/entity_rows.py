@@ -6,7 +6,7 @@
 | `entity/NAME/event/VERSION` | the event's record, as in `@events` |
 | `entity/NAME/key/KEY` | the version that an idempotency key has got |
 | `entity/NAME/snapshot/FALLING` | JSON of `EntitySnapshot` |
-| `entity/NAME/line/PLACE` | nothing: a writer that waits for its turn (`_entity_line`) |
+| `entity/NAME/line/PLACE` | nothing: a writer that waits for its turn (`entity_contention`) |
 | `entity/NAME/deleted` | nothing: it fences snapshots, which appends must not disturb |
 | `run-entities/RUN/ID` | nothing: the run has appended to the entity |
 

@@ -5,7 +5,7 @@
     import   value    partition:u16 source:u64 flags:u8, then the numbered rows, to the end
              answer   more:u8, then a byte for each row, to the end
 
-A place and the rows are msgpack; `export_messages` says what is in them.
+A place and the rows are msgpack; `messages/export.py` says what is in them.
 """
 
 from __future__ import annotations

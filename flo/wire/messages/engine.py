@@ -1,6 +1,6 @@
 """Requests and responses of level 9: rules of functions, runs of the engine, events, system keys.
 
-The terms are those of `run_messages`; `engine_terms` has the names and stored forms.
+The terms are those of `run.py`; `engine_terms` has the names and stored forms.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Reads and writes the keys of a bucket, or config documents; `kv_rows` has the stored forms.
+"""Reads and writes the keys of a bucket, or config documents; `rows.py` has the stored forms.
 
 A write is one commit: the key's rows, a record of the feed, and that record's mark. The revision is
 the commit's version, so writers share no counter. Only the limit of a bucket's bytes is a row that
@@ -171,7 +171,7 @@ class BucketStore:
         return await self._commit({}, ())
 
     async def end(self) -> None:
-        """Deletes the bucket, and leaves its rows to `kv_sweep`."""
+        """Deletes the bucket, and leaves its rows to `sweep.py`."""
         writes = (
             SystemKeyChange(system_key(self.home, rows.SETTINGS), None),
             SystemKeyChange(system_key(self.home, rows.DELETED), b""),
