@@ -218,7 +218,7 @@ class WalSyncAndSendLoop:
             return
         committed: dict[Partition, None] = {}
         try:
-            for partition in self._requested:
+            for partition in list(self._requested):
                 group = partition.group
                 if group.is_leader and group.applied_index < group.last_index:
                     partition.count_durable()

@@ -464,8 +464,9 @@ class SimNode:
     def is_installing(self) -> bool:
         return any(is_being_replaced(each) for each in self.partitions.values())
 
-    def run_callbacks(self) -> None:
-        """Runs pending callbacks. With a slow disk, their syncs do not return."""
+    def run_callbacks(self, *, polls_once: bool = False) -> None:
+        """Runs pending callbacks. With a slow disk, their syncs do not return. The further polls
+        of a gathering node take no time; with `polls_once`, input and faults can come first."""
         if self.timers:
             now = self.timers_ran_at = self.world.clock.now
             self.callbacks += [callback for at, callback in self.timers if at <= now]
@@ -478,6 +479,13 @@ class SimNode:
             # Set this every time: the policy measures syncs, and simulated ones take no time.
             self.turns.policy.in_thread = self.slow_disk
             self.callbacks.popleft()()
+        while self.callbacks and self.turns.gatherer._counted:
+            if polls_once:
+                self.world.faults["turn put off"] += 1
+                return
+            poll = self.turns.gatherer._after_poll
+            self.callbacks.remove(poll)
+            poll()
 
     def tick(self) -> None:
         marks = self.handler.marks

@@ -140,7 +140,7 @@ class Run:
             if not node.alive:  # A fault was aimed at what it did in its tick.
                 continue
             for _ in range(passes):
-                node.run_callbacks()
+                node.run_callbacks(polls_once=disk > 0.75)
             if disk < 0.1:
                 node.executor.run_next()
             elif disk < 0.2:

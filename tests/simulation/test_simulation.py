@@ -110,6 +110,7 @@ AT_LEAST = {
     "bit flip on the disk": 3,
     "bit flip found at the start": 3,
     "pause": 50,
+    "turn put off": 500,
     "clock jump": 80,
     "clock leap": 5,
     "everybody sleeps": 40,
