@@ -205,7 +205,7 @@ class FloClient:
             return cls(**arguments)
         directory = arguments.pop("directory")
         if is_replaced := "directory" not in options and django_tests.replaces_variable(directory):
-            directory = django_tests.temporary_directory()
+            directory = django_tests.temporary_directory(directory)
             arguments.pop("cluster_identity", None)
         client = cls._of_directory(directory, {}, arguments, OpenerKind.ENVIRONMENT)
         if is_replaced and client._directory is not None:

@@ -10,6 +10,7 @@ from pathlib import Path
 from flo._rpc.environment import (
     DIRECTORY_AT_IMPORT,
     INHERITED_TEST_DIRECTORY,
+    REPLACED_BY_PARENT,
     export_test_directory,
     is_under_pytest,
     names_django_settings,
@@ -17,6 +18,7 @@ from flo._rpc.environment import (
 
 _PROGRAMS = ("manage.py", "django-admin", "django/__main__.py")
 _SUBPROCESS = -1
+_replaced = set[str]()
 
 
 def runner_id() -> int | None:
@@ -43,12 +45,18 @@ def replaces_variable(directory: str) -> bool:
     change alone proves nothing, as settings may load a `.env` file."""
     if runner_id() is None or is_chosen_by_parent(directory):
         return False
-    return directory == DIRECTORY_AT_IMPORT or not _is_temporary(directory)
+    if runner_id() == _SUBPROCESS or directory == DIRECTORY_AT_IMPORT:
+        return True
+    return not _is_temporary(directory)
 
 
 def is_chosen_by_parent(directory: str) -> bool:
-    """Whether a test has given this subprocess a temporary directory of its own."""
-    return runner_id() == _SUBPROCESS and _is_temporary(directory)
+    """Whether a test has given this subprocess a directory of its own."""
+    return runner_id() == _SUBPROCESS and _real(directory) not in REPLACED_BY_PARENT
+
+
+def _real(directory: object) -> str:
+    return os.path.realpath(os.path.expanduser(str(directory)))
 
 
 def _is_temporary(directory: str) -> bool:
@@ -57,11 +65,13 @@ def _is_temporary(directory: str) -> bool:
     return directory.startswith((f"{gettempdir()}/", f"{os.path.realpath(gettempdir())}/"))
 
 
-def temporary_directory() -> Path:
+def temporary_directory(replaces: object) -> Path:
     """The same for all tests of this runner and their subprocesses, and deleted when it exits."""
     runner = runner_id()
     directory = Path(INHERITED_TEST_DIRECTORY) if runner == _SUBPROCESS else _directory_of(runner)
-    export_test_directory(str(directory))
+    if runner != _SUBPROCESS:
+        _replaced.update(_real(each) for each in (replaces, DIRECTORY_AT_IMPORT) if each)
+        export_test_directory(str(directory), _replaced)
     return directory
 
 

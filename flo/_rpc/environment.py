@@ -29,12 +29,14 @@ DIRECTORY_ARGUMENTS = (
 """The arguments that apply to the client of a directory."""
 _TLS_FILES = ("FLO_TLS_CA", "FLO_CLIENT_CERT", "FLO_CLIENT_CERT_KEY")
 DIRECTORY_AT_IMPORT = os.environ.get("FLO_EMBEDDED")
-INHERITED_TEST_DIRECTORY = os.environ.get("FLO_DJANGO_TEST_DIRECTORY", "")
+INHERITED_TEST_DIRECTORY, *REPLACED_BY_PARENT = os.environ.get(
+    "FLO_DJANGO_TEST_DIRECTORY", ""
+).split("\n")
 
 
-def export_test_directory(directory: str) -> None:
-    """For the subprocesses of Django's tests."""
-    os.environ["FLO_DJANGO_TEST_DIRECTORY"] = directory
+def export_test_directory(directory: str, replaced: set[str]) -> None:
+    """Tells the subprocesses of Django's tests which directories to replace, and by which."""
+    os.environ["FLO_DJANGO_TEST_DIRECTORY"] = "\n".join([directory, *replaced])
 
 
 def is_under_pytest() -> bool:

@@ -30,6 +30,8 @@ def call_checked(handler: Callable[[], object]) -> object:
     sys.set_coroutine_origin_tracking_depth(1)
     _of_thread.dropped = ""
     result = handler()
+    if isinstance(result, list | tuple | set | dict):
+        result = None  # Frees the coroutines in it.
     if name := _of_thread.dropped:
         raise NotAsyncError(
             f"calls {name} without await, which does nothing: use the blocking "

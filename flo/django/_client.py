@@ -114,7 +114,7 @@ def _is_project_directory(directory: object) -> bool:
 
 def _temporary(options: Mapping[str, Any]) -> dict[str, Any]:
     kept = {name: options[name] for name in options if name.partition(".")[0] in _KEPT_IN_TESTS}
-    return {**kept, "directory": django_tests.temporary_directory()}
+    return {**kept, "directory": django_tests.temporary_directory(_project().get("directory"))}
 
 
 def _forget_client(setting: str, **_: object) -> None:
@@ -127,4 +127,5 @@ def _forget_client(setting: str, **_: object) -> None:
 
 setting_changed.connect(_forget_client)
 if django_tests.runner_id() is not None:
-    django_tests.temporary_directory()  # A test may start a subprocess before its first client.
+    # A test may start a subprocess before its first client.
+    django_tests.temporary_directory(_project().get("directory") if settings.configured else None)

@@ -109,7 +109,7 @@ def test_a_subprocess_shares_the_temporary_directory(run, setting, variable):
         command = [sys.executable, "-c", "import shop; print(shop.client.kv.incr('n').value)"]
         assert subprocess.check_output(command) == b"2\\n"
         if settings.FLO_EMBEDDED is None:
-            own = os.environ | {"FLO_EMBEDDED": tempfile.mkdtemp()}
+            own = os.environ | {"FLO_EMBEDDED": "fixtures/own"}
             assert subprocess.check_output(command, env=own) == b"1\\n"
 """
     assert run(DJANGO, setting, more, FLO_EMBEDDED=variable) == set()

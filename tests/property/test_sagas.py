@@ -522,6 +522,29 @@ async def test_other_runs_share_the_replacement_of_a_refunded_child(app, bank):
     assert (len(bank.standing), bank.breaches, world.errors) == (1, [], [])
 
 
+@simulated
+async def test_a_replacement_that_outlasts_the_refunded_child_is_still_shared(app, bank):
+    @app.function(keep=100)
+    async def pay(ctx: Context, label: str) -> None:
+        await ctx.step(bank.charge, label)
+        await ctx.sleep(400)
+
+    async def refund(_result, _label) -> None: ...
+
+    @app.function
+    async def order(ctx: Context, ships: bool | None) -> None:
+        await ctx.options(undo=refund).call(pay, "goods", key="goods")
+        if not ships:
+            raise NonRetryableError("sold out")
+
+    world, run = await start(app, order)
+    await world.end_of(run)
+    await world.start(order, True)
+    await asyncio.sleep(250)
+    await world.end_of(await world.start(order, True))
+    assert kinds(bank) == ["charge"] * 2
+
+
 @pytest.mark.parametrize("depth", [1, 2])
 @simulated
 async def test_a_rollback_waits_for_the_code_of_an_early_child(app, bank, monkeypatch, depth):

@@ -250,11 +250,13 @@ async def test_the_lease_is_renewed_while_a_plain_handler_blocks(
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.parametrize("returns", [False, True])
 async def test_a_plain_handler_that_drops_a_coroutine_acknowledges_nothing(
-    there: Scripted, queue: FakeQueue
+    there: Scripted, queue: FakeQueue, returns: bool
 ) -> None:
-    def handle(_: QueueContext) -> None:
-        _unused = there.client.kv.put("sent", 1)
+    def handle(_: QueueContext) -> object:
+        calls = [there.client.kv.put("sent", 1)]
+        return calls if returns else None
 
     queue.put(1)
     worker = there.client.new_queue_worker(queue="mail", handler=handle)

@@ -21,7 +21,7 @@ from flo.exceptions import (
     WaitTimeoutError,
 )
 from flo.functions._runtime.determinism.fingerprints import mark_of_values
-from flo.functions._runtime.durable import cut_code, lookahead, map_limits, refusals
+from flo.functions._runtime.durable import children, cut_code, lookahead, map_limits, refusals
 from flo.functions._runtime.durable.branches import current
 from flo.functions._runtime.durable.replay import Replay
 from flo.functions._runtime.interruption.time_limits import TIMEOUT_ERROR, limited
@@ -510,16 +510,18 @@ async def call(
     if (effect := journal.effects.get(place.id)) and (effect.is_sure or effect.is_guessed):
         # A rollback has undone the child with this key, so its result no longer holds.
         is_shared = bool(effect.keyed_function) and place.id not in journal.stored
-        while journal.salts.get(start.run, journal.round) < journal.round or (
-            is_shared and await _is_undone(replay, place, start.run)
-        ):
-            start = with_key(key=f"after-{format_id(start.run)}")
+        while is_shared or journal.salts.get(start.run, journal.round) < journal.round:
+            after = with_key(key=f"after-{format_id(start.run)}")
+            is_own = journal.salts.get(start.run, journal.round) < journal.round
+            if not (is_own or await _is_undone(replay, place, start.run, after.run)):
+                break
+            start = after
     new = NewStep(*place, _OPEN, ms=ms, child=start.run)
     entry = await _wait(replay, new, _call_message(target, start, inherits=inherits))
     return _outcome(replay, entry, result_codec(target), "result")
 
 
-async def _is_undone(replay: Replay, place: StepHeader, child: bytes) -> bool:
+async def _is_undone(replay: Replay, place: StepHeader, child: bytes, replacement: bytes) -> bool:
     """By the rollback of any run. To the driver, the request is a running step."""
     await replay.begin(place.id)
     branch = replay.branch()
@@ -527,7 +529,11 @@ async def _is_undone(replay: Replay, place: StepHeader, child: bytes) -> bool:
     replay.tree.hold(branch)
     current.set(None)
     try:
-        return await insist(partial(undone_children.renew, replay.host.gateway, child))
+        gateway = replay.host.gateway
+        if await insist(partial(undone_children.renew, gateway, child)):
+            return True
+        # A long replacement outlasts the marker.
+        return (await children.read(gateway, replacement)).summary is not None
     finally:
         current.set(branch)
         replay.tree.loose.add(branch)
