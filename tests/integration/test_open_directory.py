@@ -335,6 +335,36 @@ def test_django_opens_the_directory_of_its_setting_at_startup(hold):
 
 
 @pytest.mark.nightly
+@pytest.mark.parametrize(
+    ("setting", "expected"),
+    [
+        ("data", "pass --embedded data"),
+        ({"directory": "data"}, "pass --embedded data"),
+        ({"directory": "data", "listen": "127.0.0.1:0"}, "waiting for the cluster"),
+    ],
+)
+def test_a_worker_with_a_host_names_the_directory_of_its_project(tmp_path, setting, expected):
+    (tmp_path / "jobs.py").write_text(
+        "import django.conf, flo\n"
+        f"django.conf.settings.configure(FLO_EMBEDDED={setting!r})\n"
+        "app = flo.App(edition=2)\n"
+        "@app.function\n"
+        "def welcome(name: str) -> None: ...\n"
+    )
+    options = {"cwd": tmp_path, "env": child_environment(), "stderr": subprocess.PIPE, "text": True}
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        host = f"127.0.0.1:{refusing.getsockname()[1]}"
+        command = [sys.executable, "-m", "flo.cli", "worker", "jobs:app", "--host", host]
+        with subprocess.Popen(command, **options) as worker:
+            try:
+                assert expected in worker.stderr.readline()
+            finally:
+                worker.terminate()
+                worker.communicate()
+
+
+@pytest.mark.nightly
 def test_a_worker_waits_for_the_directory_and_the_engine_needs_no_port(data, tmp_path):
     (tmp_path / "jobs.py").write_text(
         "from flo import App\n"

@@ -2,7 +2,7 @@
 
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from importlib.util import find_spec
 
 from flo.exceptions import ValidationError
@@ -39,8 +39,7 @@ def import_with_django(import_app: Callable[[], object]) -> None:
 
 def open_project_directory() -> None:
     """Starts the node with the project's FLO_EMBEDDED, if it has one. Raises FloError."""
-    conf = sys.modules.get("django.conf")
-    if conf and conf.settings.configured and getattr(conf.settings, "FLO_EMBEDDED", None):
+    if _project_setting():
         from django.core.exceptions import ImproperlyConfigured
 
         from flo.django import get_client
@@ -49,6 +48,21 @@ def open_project_directory() -> None:
             get_client()
         except ImproperlyConfigured as error:
             raise ValidationError(str(error)) from error
+
+
+def portless_project_directory() -> object:
+    """The directory of the project's FLO_EMBEDDED if no host can reach its node, or None."""
+    setting = _project_setting()
+    if isinstance(setting, Mapping):
+        return None if setting.get("listen") else setting.get("directory")
+    return setting
+
+
+def _project_setting() -> object:
+    conf = sys.modules.get("django.conf")
+    if conf and conf.settings.configured:
+        return getattr(conf.settings, "FLO_EMBEDDED", None)
+    return None
 
 
 def _forget_definitions(names: set[str]) -> None:

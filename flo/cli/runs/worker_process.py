@@ -27,7 +27,7 @@ from flo.cli.common import output
 from flo.cli.common.connecting import access_hint
 from flo.cli.common.settings import Settings
 from flo.cli.runs.worker_app import load_app
-from flo.cli.runs.worker_django import open_project_directory
+from flo.cli.runs.worker_django import open_project_directory, portless_project_directory
 from flo.cli.runs.worker_log import open_log
 from flo.cli.runs.worker_monitor import ProcessMonitor, run_in
 from flo.cli.runs.worker_options import WorkerOptions, take_assignment
@@ -53,6 +53,10 @@ _OF_EDITION = (
     "the app %r has edition %d; use App(edition=%d) for rules and defaults that are safer during "
     "deploys and outages"
 )
+_OF_DIRECTORY = (
+    "Django's settings have FLO_EMBEDDED, but this worker uses %s: to serve the project's runs, "
+    "pass --embedded %s"
+)
 
 _logger = logging.getLogger("flo.worker")
 
@@ -72,6 +76,8 @@ def main() -> int:
         if settings.embedded is not None:
             open_project_directory()
         open_log(settings.output_format, options.log_level)
+        if settings.embedded is None and (directory := portless_project_directory()):
+            _logger.warning(_OF_DIRECTORY, settings.host, directory)
         # Each full collection would walk through all that has been imported, and stop the loop.
         gc.collect()
         gc.freeze()
