@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 
 GATHER_S: Final = 0.004
 """After this time no further poll begins."""
+INPUTS_MAX: Final = 256
+"""Nor with so many inputs: more would save little, and lengthen the turn."""
 LONE_INPUTS: Final = 2
 """What a lone caller brings to one turn at most: the acknowledgements of both followers."""
 LONE_TURNS: Final = 3
@@ -86,7 +88,7 @@ class InputGatherer:
 
     def _expects_more(self, count: int) -> bool:
         before, self._counted = self._counted, count
-        if count <= before:
+        if not before < count < INPUTS_MAX:
             return False
         now = self._clock.monotonic()
         if not before:

@@ -151,6 +151,13 @@ class SmallNode:
         for partition in self.partitions.values():
             self.turns.request(partition)
 
+    def run_turn(self) -> None:
+        """Runs passes of the event loop until one has had a turn, or nothing is left."""
+        count = self.turns.count
+        while self.callbacks and self.turns.count == count:
+            for _ in range(len(self.callbacks)):
+                self.callbacks.popleft()()
+
     # --- the network ---
 
     def connected(self, node_id: NodeId) -> bool:

@@ -74,8 +74,7 @@ def turn(cluster):
     for node in cluster.nodes.values():
         for partition in node.partitions.values():
             node.turns.request(partition)
-        for _ in range(len(node.callbacks)):
-            node.callbacks.popleft()()
+        node.run_turn()
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -34,9 +34,7 @@ def partition_of(cluster, number=0):
 
 
 def turn(cluster):
-    callbacks = cluster.nodes[1].callbacks
-    for _ in range(len(callbacks)):
-        callbacks.popleft()()
+    cluster.nodes[1].run_turn()
 
 
 def resting(cluster):
