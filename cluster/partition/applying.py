@@ -3,7 +3,6 @@
 import logging
 from typing import TYPE_CHECKING, Final
 
-from cluster.partition.replica import WHOLE_FLUSH_BYTES
 from cluster.partition.slices import TimeSlicer
 from cluster.partition.storing import FlushPace
 from cluster.state.errors import MapFull, StoreFull, StoreMerging
@@ -32,7 +31,9 @@ LARGE_ENTRY_BYTES = 16 << 20
 `MemoryMeter`. A node applies and flushes only one large entry at a time."""
 BUFFERED_BYTES_MAX = 40 << 20
 """LMDB's page buffers are freed after a flush larger than this."""
-FLUSH_SLICE_S = 0.0015
+_BUSY_BYTES: Final = 1 << 20
+"""A partition with more unflushed changes applies nothing while a flush is behind schedule."""
+FLUSH_SLICE_S = 0.001
 """Time limit for writing the rows of one commit, when a flush is split into several LMDB commits.
 Committing takes about as long again."""
 _CHECKPOINT_WAIT_S: Final = 3.0
@@ -125,7 +126,7 @@ class EntryApplier:
     def awaits_flush(self) -> bool:
         """Whether applying must pause, because this partition has many unflushed changes and the
         node's current flush is behind schedule."""
-        return self.pace.is_late and self._replica.unflushed_bytes > WHOLE_FLUSH_BYTES
+        return self.pace.is_late and self._replica.unflushed_bytes > _BUSY_BYTES
 
     def run(self) -> "list[tuple[RaftLogEntry, list[Result]]]":
         """Applies as many committed entries as its time limit allows; returns them with their

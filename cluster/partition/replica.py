@@ -48,9 +48,9 @@ logger = logging.getLogger("flo.partition")
 
 UNFLUSHED_BYTES_MAX = 8 << 20
 """Limit of applied changes kept in memory, unless they can be flushed in several short commits."""
-WHOLE_FLUSH_BYTES = 1 << 20
+WHOLE_FLUSH_BYTES = 128 << 10
 """The largest flush that is done in one commit; larger flushes are split into several commits, if
-possible."""
+possible. So many scattered rows delay all calls by about 2 ms."""
 LONG_FLUSH_BYTES = 10 << 20
 """Above this size, a flush yields to the event loop while it writes its single commit. This applies
 if one entry made the changes, or if they cannot be split into several commits."""

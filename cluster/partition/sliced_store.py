@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from cluster.state.yield_points import YieldPoints
     from cluster.storage.lmdb_store import LmdbStore
 
-BATCH_ROWS = 256
+BATCH_ROWS = 64
 """Maximum rows per write batch. Each commit of an incremental flush writes as many batches as its
 time allows, and at least one."""
 _BATCH_BYTES: Final = 256 << 10

@@ -7,7 +7,6 @@ import pytest
 
 from cluster.backup.streamed import StreamedSnapshots
 from cluster.config.node import Limits
-from cluster.partition.replica import WHOLE_FLUSH_BYTES
 from cluster.partition.storing import (
     APPLY_S_MAX,
     BUSY_FLUSH_EVERY_S,
@@ -199,12 +198,13 @@ def test_a_store_that_is_late_catches_up_before_more_is_applied(on_disk):
     assert 0.375 <= sliced.share_done < 1
 
 
-def test_many_changes_wait_longer_while_more_come(on_disk):
+@pytest.mark.parametrize("nbytes", [MIB // 4, 2 * MIB])
+def test_many_changes_wait_longer_while_more_come(on_disk, nbytes):
     node = on_disk(1)
-    node.put(2 * WHOLE_FLUSH_BYTES)
+    node.put(nbytes)
     (replica,), clock = node.replicas, node.cluster.clock
     stored, begun = replica.flushed_index, clock.now
-    while replica.sliced is None:
+    while replica.sliced is None and replica.flushed_index == stored:
         node.cluster.run(KvPut(b"ns", b"key", b"value"))
         node.cluster.tick(0.1)
     assert replica.flushed_index == stored
@@ -213,7 +213,7 @@ def test_many_changes_wait_longer_while_more_come(on_disk):
 
 def test_ticks_alone_store_many_changes_when_no_more_come(on_disk):
     node = on_disk(2)
-    node.put(4 * WHOLE_FLUSH_BYTES)
+    node.put(4 * MIB)
     for _ in range(round(FLUSH_EVERY_S / TICK_S) + 30):
         node.cluster.tick(TICK_S)
     assert all(each.flushed_index == each.applied_index for each in node.replicas)
@@ -223,7 +223,7 @@ def test_ticks_alone_store_many_changes_when_no_more_come(on_disk):
 def test_entries_that_took_long_to_apply_are_stored_early(on_disk):
     node = on_disk(2)
     node.check_all()
-    node.put(4 * WHOLE_FLUSH_BYTES)
+    node.put(4 * MIB)
     quick, slow = node.replicas
     quick.unflushed_apply_s, slow.unflushed_apply_s = APPLY_S_MAX * 0.4, APPLY_S_MAX * 0.7
     for _ in range(4):
@@ -246,7 +246,7 @@ def test_as_many_partitions_store_early_as_a_quick_start_needs(on_disk):
 def two_stores(on_disk):
     """The second partition stores for the budget. The first has many changes too, and is old."""
     node = on_disk(2)
-    node.put(WHOLE_FLUSH_BYTES * 5 // 4, partition=0)
+    node.put(MIB * 5 // 4, partition=0)
     node.cluster.clock.advance(BUSY_FLUSH_EVERY_S)
     node.node.storing.limit_to(6 * MIB, tight_bytes=0)
     while node.replicas[1].sliced is None:
@@ -283,7 +283,7 @@ def test_a_store_that_holds_up_another_ends_without_further_changes_or_ticks(two
 
 def test_a_streamed_backup_waits_for_a_sliced_store(on_disk):
     node = on_disk(1)
-    node.put(3 * WHOLE_FLUSH_BYTES)
+    node.put(3 * MIB)
     partition, (replica,) = node.node.partitions[0], node.replicas
     streamed = StreamedSnapshots(node.node.parts.compaction.pins, node.cluster.clock)
     least = replica.applied_index
@@ -291,14 +291,14 @@ def test_a_streamed_backup_waits_for_a_sliced_store(on_disk):
     assert replica.sliced is not None
     while replica.sliced is not None:
         node.put()
-    node.put(2 * WHOLE_FLUSH_BYTES)
+    node.put(2 * MIB)
     assert until_sync(lambda: streamed.take(partition, least)).last_index == least
     streamed.stop()
 
 
 def test_a_store_that_somebody_asks_for_needs_no_further_changes_or_ticks(on_disk):
     node = on_disk(1)
-    node.put(3 * WHOLE_FLUSH_BYTES)
+    node.put(3 * MIB)
     partition, (replica,) = node.node.partitions[0], node.replicas
     partition.flush()
     assert replica.sliced is not None
@@ -315,7 +315,7 @@ def test_a_busy_partition_stores_by_itself_and_holds_up_no_other(on_disk, monkey
     client(["SADD", "s", *range(300)])
     idle, busy = sorted(node.node.partitions.values(), key=lambda it: it.replica.unflushed_bytes)
     other = idle.replica
-    node.put(6 * WHOLE_FLUSH_BYTES)
+    node.put(6 * MIB)
     node.cluster.clock.advance(BUSY_FLUSH_EVERY_S)
     rest_everywhere(monkeypatch, store_bytes=PARTITION_BYTES)
     node.node.storing._flush(busy)
@@ -334,7 +334,7 @@ def test_a_busy_partition_stores_by_itself_and_holds_up_no_other(on_disk, monkey
 
 def test_one_scan_of_usage_has_the_changes_of_a_sliced_store(on_disk):
     node = on_disk(1)
-    node.put(3 * WHOLE_FLUSH_BYTES)
+    node.put(3 * MIB)
     (replica,), metering = node.replicas, node.node.parts.metering
     metering.want(SOON)
     while replica.meter.last is None:
@@ -350,7 +350,7 @@ def test_a_snapshot_is_taken_though_the_log_grows_during_each_store(on_disk, mon
     taken, compaction = [], node.node.parts.compaction
     monkeypatch.setattr(compaction, "_take", lambda *_: taken.append(True))
     for _ in range(2):
-        node.put(2 * WHOLE_FLUSH_BYTES)
+        node.put(2 * MIB)
         compaction._compact(0, partition, wal.group(0).last_index)
         node.cluster.tick()
     assert taken
@@ -358,7 +358,7 @@ def test_a_snapshot_is_taken_though_the_log_grows_during_each_store(on_disk, mon
 
 def test_near_the_disk_reserve_stores_are_small_and_whole(on_disk):
     node = on_disk(1)
-    node.put(3 * WHOLE_FLUSH_BYTES)
+    node.put(3 * MIB)
     (replica,) = node.replicas
     node.node.partitions[0].flush_slice()
     assert replica.sliced is not None
