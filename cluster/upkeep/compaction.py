@@ -286,15 +286,18 @@ class Compaction:
         return False
 
     def _take_wanted(self) -> None:
-        while self._wanted and not self._jobs.is_busy:
-            number, index = self._wanted.popitem()
-            partition = self._partitions[number]
+        for number in reversed(list(self._wanted)):
+            if self._jobs.is_busy:
+                return
+            partition, index = self._partitions[number], self._wanted.pop(number)
             latest = partition.snapshots.latest
             if (latest is None or latest.last_index < index) and self._may_copy(number):
                 partition.flush()
                 # On a full disk the copy would lack the entry.
                 if partition.replica.flushed_index >= index:
                     self._take(number, partition)
+                elif partition.replica.sliced is not None and partition.can_flush:
+                    self._wanted[number] = index
 
     def _bound_log(self) -> None:
         wal, bound = self._wal, self._bound
