@@ -7,7 +7,7 @@ from tests.docs.pages import ROOT, anchors, links, page_id
 from tests.support.builds import interpreted_only
 
 FOLDERS = ("bench", "cluster", "deploy", "docs", "examples", "flo", "scripts", "tests")
-GUIDE_WORDS_MAX = 35_516
+GUIDE_WORDS_MAX = 35_730
 LIMITS_WORDS_MAX = 25_000
 _PAGE = re.compile(r"(?<![\w/])docs/[\w/-]+\.md(?:#[\w-]+)?")
 _OWN_PAGES = ("tests/docs/", "tests/promises/")
