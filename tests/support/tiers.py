@@ -93,7 +93,7 @@ NIGHTLY = {
     "releases": """blocked_runs cluster commented_secret event_heads first_start identity level_11
         level_12 level_14_edition_2 level_15_stops level_16_search level_17_checkpoints
         level_18_machines level_19_collections old_worker_restart rolling rolling_clients
-        rolling_engines tables upgrade""",
+        rolling_engines rolling_sagas tables upgrade""",
     "simulation": "backups compactions cut_links liveness machines",
     "unit/cli": "completion",
     "unit/node": "export_runs",
