@@ -40,7 +40,7 @@ AT_LEAST = {
     "snapshot installed": 20,
 }
 """Minimum counts over the fixed seeds."""
-_TWO_HISTORIES = r"entry \d+ is RaftLogEntry|led by"
+_TWO_HISTORIES = r"entry \d+ is RaftLogEntry|led by|contradicts committed entry"
 
 
 def test_a_document_is_not_missed_while_its_store_rests(monkeypatch):
