@@ -104,6 +104,7 @@ class LeaderBalancer:
                 and preferred not in self.resting | self.draining
                 and preferred not in self.full
                 and partition.group.is_ready
+                and not partition.is_copied  # Another leader would begin the copy again.
                 and self._network.connected(preferred)
                 and not self._timing.has_slower_disk(preferred, now)
                 and self._keeps_up(number, partition, preferred, now)

@@ -482,6 +482,11 @@ class Partition:
         return self._proposing.throttle
 
     @property
+    def is_copied(self) -> bool:
+        """Whether the state is pinned, or a follower has received a part of a snapshot."""
+        return self.throttle.is_on or any(done > 0 for done, _ in self.transfer.sent.values())
+
+    @property
     def has_scripts(self) -> bool:
         """Whether the next proposal would first run Redis scripts."""
         return bool(self._commands.scripted) and self._needs_entry()

@@ -12,19 +12,19 @@ _PAUSE_MAX_S: Final = 3
 class WriteThrottle:
     """A token bucket of disk space. Commands wait in their queue while `balance` is negative."""
 
-    __slots__ = ("_is_on", "balance")
+    __slots__ = ("balance", "is_on")
 
     def __init__(self) -> None:
-        self._is_on = False
+        self.is_on = False
         self.balance = 0
 
     def charge(self, nbytes: int, commands: int) -> None:
-        if self._is_on:
+        if self.is_on:
             self.balance -= _COPIES * nbytes + _PAGE_BYTES * commands
 
     def refill(self, rate: int, seconds: float) -> None:
-        self._is_on = True
+        self.is_on = True
         self.balance = min(max(self.balance, -_PAUSE_MAX_S * rate) + int(rate * seconds), rate)
 
     def lift(self) -> None:
-        self._is_on, self.balance = False, 0
+        self.is_on, self.balance = False, 0

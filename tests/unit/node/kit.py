@@ -151,6 +151,7 @@ class FakePartition:
         self.disk_full = self.leads_long_work = False
         self.log_full = False
         self.log_too_long = False
+        self.is_copied = False
         self.takes_part = True
         self.writes: list[Asked] = []
         self.reads: list[Asked] = []

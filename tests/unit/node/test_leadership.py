@@ -55,6 +55,16 @@ def test_a_caught_up_preferred_replica_gets_its_partition_back() -> None:
     assert led.group.transfers == [2, 2]
 
 
+def test_a_leader_finishes_a_copy_before_it_gives_its_partition_back() -> None:
+    led = Led()
+    led.partition.is_copied = True
+    led.pass_seconds(60)
+    assert not led.group.transfers
+    led.partition.is_copied = False
+    led.pass_seconds(6)
+    assert led.group.transfers == [2]
+
+
 def test_a_replica_that_is_behind_gets_nothing() -> None:
     led = Led()
     led.group.levels[2] = 900
