@@ -43,6 +43,9 @@ _MOVE_AT = 2
 copied to its end, so that old segments can be freed. It is below `REFUSE_AT`, where writes are
 refused. The size of these entries is added to the limit, there twice: so a move frees more than it
 writes, and has room to finish."""
+_PINNED_UNTIL = 2.5
+"""The multiple up to which the log keeps entries for the receiver of a pinned state. It is between
+`_MOVE_AT` and `REFUSE_AT`."""
 _CHECK_EVERY_S = 0.1
 """Interval for checking all partitions, of which a node may have a thousand; after a job they are
 checked at once."""
@@ -89,6 +92,8 @@ class Compaction:
         """The partitions that need old segments, and that no checkpoint or snapshot can help."""
         self._log_bound = LogSizeLimit(wal, clock, log_bytes_max, free_bytes, member_count)
         self._bound = log_bytes_max
+        self._pinned_bytes_max = 2 * log_bytes_max
+        """The limit on a pinned partition's own entries."""
         # The log may be from a time when this member had the whole budget.
         self._guard = LogSizeGuard(wal, partitions, log_bytes_max * member_count)
         self._wanted: dict[int, int] = {}
@@ -110,7 +115,7 @@ class Compaction:
         if self._jobs.is_stopped:
             return
         self.retention.evict_old_entries()
-        self.pins.tick(2 * self._guard.bound)
+        self.pins.tick(2 * self._guard.bound, self._pinned_bytes_max)
         try:
             if not self._jobs.is_busy and self._clock.monotonic() >= self._jobs.next_check_at:
                 self._update_limits()
@@ -203,7 +208,7 @@ class Compaction:
             kept_bytes = sum([space_of(each).live_bytes for each in kept])
         short = self._log_bound.update(kept_bytes)
         long = self._log_bound.longer(short, state_bytes // 2)
-        guarded = long
+        guarded, self._pinned_bytes_max = long, 2 * long
         short = min(short, self.disk_limits.log_bytes)
         long = min(long, self.disk_limits.long_log_bytes)
         self._bound = long if self.retention.wants_long_log(short, long) else short
@@ -223,10 +228,18 @@ class Compaction:
                 partition.is_stopped
                 or cannot_flush(partition)
                 or index > partition.group.commit_index
+                or self._is_pinned(partition, index)
             ):
                 self._stalled.add(number)
                 nbytes += wal.group(number).nbytes
         return nbytes
+
+    def _is_pinned(self, partition: Partition, index: int) -> bool:
+        """Whether to keep an entry for the receiver of a pinned state."""
+        return (
+            self.pins.holds_entry(partition, index)
+            and self._wal.group(partition.partition_id).nbytes <= self._pinned_bytes_max
+        )
 
     def _move_stalled(self) -> None:
         """Moves about one batch of entries, if the log is long enough."""
@@ -315,7 +328,7 @@ class Compaction:
             most = 2 * min(self._guard.bound, self.disk_limits.long_log_bytes)
             if needed_from is not None and index > needed_from and in_use <= most:
                 continue
-            if self.pins.holds_entry(partition, index) and in_use <= 2 * self._guard.bound:
+            if self._is_pinned(partition, index) and in_use <= _PINNED_UNTIL * self._guard.bound:
                 continue
             if self.disk_limits.is_tight or number in self._stalled:
                 index = min(index, partition.group.applied_index)

@@ -110,8 +110,9 @@ class Pins:
         is_lacked = 0 < pinned.delivered_index < index and _follower_lacks(partition, index)
         return is_lacked or any(pin.index < index for pin in pinned.pins)
 
-    def tick(self, log_bytes_max: int) -> None:
-        """`log_bytes_max` is the size up to which the log keeps entries for receivers."""
+    def tick(self, log_bytes_max: int, own_bytes_max: int) -> None:
+        """Writers slow down as the log nears `log_bytes_max`, or their partition's entries
+        `own_bytes_max`."""
         for partition, pinned in list(self._pinned.items()):
             now, marks = self._clock.monotonic(), self.marks
             is_short = partition.disk_full or (
@@ -126,7 +127,8 @@ class Pins:
                 del self._pinned[partition]
                 partition.throttle.lift()
             elif marks is not None:
-                left = log_bytes_max - self._wal.bytes_in_use
+                own_left = own_bytes_max - self._wal.group(partition.partition_id).nbytes
+                left = min(log_bytes_max - self._wal.bytes_in_use, own_left)
                 rate = write_rate(marks, left, now - pinned.began_at)
                 partition.throttle.refill(rate, now - pinned.ticked_at)
             pinned.ticked_at = now

@@ -1,6 +1,7 @@
 """What a node deletes for a repair that lacks space. The files are real, and the size of their
 volume is simulated; `tight_repair_scenarios.py` has real volumes."""
 
+import asyncio
 import os
 import re
 import shlex
@@ -15,9 +16,11 @@ from cluster.repair import node_quarantine
 from cluster.repair.space_freeing import RepairSpaceFreer
 from cluster.storage import files
 from cluster.storage.files import DiskStorage
+from cluster.storage.pinned_snapshot import PinnedSnapshot
 from cluster.storage.records import HardState
 from cluster.storage.wal import Wal
 from cluster.upkeep.disk_limits import DiskLimits
+from flo.wire.routing import partition_of
 from tests.integration.kit import eventually
 from tests.integration.monitor.stray_rows import add_row, leader_of, parts, set_aside
 from tests.integration.nodes_here import LOG_BYTES_MAX, WAL
@@ -256,3 +259,39 @@ async def test_a_rejected_state_needs_the_operator_if_it_differs(
         link.unlink()
     await _repaired(three, number)
     assert not set_aside(three, 3)
+
+
+@pytest.mark.nightly
+async def test_a_slow_copy_ends_under_writes_to_all_partitions(three, number, monkeypatch):
+    await three.stop(3)
+    await _write(three)
+    (leader,) = [
+        each.partitions[number]
+        for each in three.running.values()
+        if each.partitions[number].group.is_leader
+    ]
+    count, prefetch, is_slow = len(three.running[1].partitions), PinnedSnapshot.prefetch, True
+    keys = {partition_of(b"default", b"%d" % at, count): str(at) for at in range(50)}
+    own = keys.pop(number)
+
+    def slowly(pin, offset, size):
+        return not (is_slow and offset) and prefetch(pin, offset, size)
+
+    async def write_own():
+        while is_slow:
+            await client.kv.incr(own)
+
+    monkeypatch.setattr(PinnedSnapshot, "prefetch", slowly)
+    monkeypatch.setattr("cluster.upkeep.pins.STALLED_S", 600)
+    await three.start(3)
+    await until(lambda: leader.transfer.starts.get(3))
+    index = leader.transfer.needed_from
+    async with three.client() as client:
+        writing = asyncio.create_task(write_own())
+        for _ in range(10 * LOG_BYTES_MAX // VALUE_BYTES // len(keys)):
+            for key in keys.values():
+                await client.kv.put(key, os.urandom(VALUE_BYTES))
+        needed_from, is_slow = leader.transfer.needed_from, False
+        await writing
+    assert needed_from == index
+    await _repaired(three, number)

@@ -3,10 +3,12 @@
 import pytest
 
 from cluster.backup.streamed import StreamedSnapshots
+from cluster.levels import COPIED_ENTRIES
 from cluster.upkeep.pins import STALLED_S, write_rate
 from cluster.upkeep.watermarks import DiskSpaceWatermarks
 from flo.wire.messages.core import KvPut
 from flo.wire.routing import partition_of
+from tests.unit.node.compaction_kit import BOUND, Keeper
 from tests.unit.node.small_cluster import SmallCluster
 
 MIB = 1 << 20
@@ -37,7 +39,7 @@ class Pinned:
 
     def tick(self, seconds=0.02):
         self.cluster.tick(seconds)
-        self.pins.tick(1 << 40)
+        self.pins.tick(1 << 40, 1 << 40)
 
 
 def test_only_the_writers_of_the_pinned_partition_wait():
@@ -102,3 +104,54 @@ def test_a_pin_is_dropped_before_it_fills_the_disk(before, after, stays):
     node.pins.marks = _marks(after * MIB)
     node.tick()
     assert node.pin.is_open == stays
+
+
+def _copy_under_writes(keeper, own_bytes, other_bytes):
+    """Pins partition 1; returns the pin and the log's largest size."""
+    keeper.has_checkpoints = keeper.has_peers = True
+    keeper.write(8 << 10, 1)
+    partition, largest = keeper.node.partitions[1], 0
+    pin = keeper.compaction.pins.pin(partition, partition.replica.applied_index)
+    for offset in range(28):
+        pin.read(offset, 1)
+        keeper.write(own_bytes, 1)
+        keeper.write(other_bytes, 0)
+        largest = max(largest, keeper.log_bytes)
+        for _ in range(10):
+            keeper.tick(1)
+            keeper.checkpoint_executor.run_next()
+            assert not partition.log_too_long
+    assert pin.is_open
+    return pin, largest
+
+
+def test_writers_of_other_partitions_do_not_outrun_a_copy():
+    keeper = Keeper()
+    pin, largest = _copy_under_writes(keeper, 8 << 10, BOUND // 4)
+    log = keeper.node.wal.group(1)
+    assert len(log.entries(pin.index + 1, log.last_index + 1)) >= 28
+    assert largest < 3 * BOUND
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(
+    ("level", "own_bytes", "other_bytes"),
+    [(COPIED_ENTRIES, BOUND // 4, 0), (COPIED_ENTRIES - 1, 16 << 10, BOUND // 4)],
+)
+def test_a_copy_cannot_make_the_log_grow_without_limit(level, own_bytes, other_bytes):
+    keeper = Keeper()
+    keeper.level = level
+    pin, largest = _copy_under_writes(keeper, own_bytes, other_bytes)
+    assert keeper.base(1) > pin.index
+    assert largest < 4 * BOUND
+
+
+def test_the_pinned_partition_slows_down_before_its_entries_reach_their_limit():
+    node = Pinned(free=200 * MIB)
+    for _ in range(100):
+        if node.partition.throttle.balance >= 0:
+            node.put(0)
+        node.cluster.tick(0.1)
+        node.pins.tick(1 << 40, MIB)
+    assert node.partition.is_copied
+    assert MIB // 4 < node.cluster.nodes[1].wal.group(0).nbytes < MIB
