@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from functools import partial
 from inspect import isasyncgen, isawaitable, iscoroutinefunction, isgenerator
+from traceback import clear_frames
 from typing import cast
 
 from flo._util.thread_pool import ThreadPool, ThreadPoolJob
@@ -13,6 +14,7 @@ from flo._worker import blocking_contexts as blocking
 from flo._worker.handler import NotAsyncError
 from flo._worker.inflight import InFlightDelivery
 from flo._worker.unawaited import call_checked
+from flo.exceptions import WrongLoopError
 from flo.worker_types import DeliveryContext, QueueContext
 
 _NEEDS_LOOP = re.compile("no (running|current) event loop|Non-thread-safe operation")
@@ -58,9 +60,11 @@ class HandlerCaller:
             self.exit = error
             self._stop()
             raise RuntimeError("the handler has ended the program") from error
-        except RuntimeError as error:
-            if not _NEEDS_LOOP.search(str(error)):
+        except (RuntimeError, WrongLoopError) as error:
+            if not _needs_loop(self._handler, error):
                 raise
+            # Frees the coroutine that got no task, or a collection could blame another handler.
+            clear_frames((error.__context__ or error).__traceback__)
             self._is_async, context.__class__ = True, kind
             if "outbox" in vars(context):  # A second call would double its writes.
                 raise
@@ -80,13 +84,24 @@ async def _awaited(work: Awaitable[object]) -> None:
     await work
 
 
+def _needs_loop(code: object, error: Exception) -> bool:
+    """Also if it has fallen back to a new loop, where the program's client does not work."""
+    if not isinstance(error, WrongLoopError):
+        return bool(_NEEDS_LOOP.search(str(error)))
+    return bool(_NEEDS_LOOP.search(str(error.__context__)) or _names_in(code) & _MAKE_FUTURES)
+
+
+def _names_in(code: object) -> set[str]:
+    return set(getattr(getattr(code, "__code__", None), "co_names", ()))
+
+
 def _is_async(code: object) -> bool:
     """Whether it is known to return an awaitable, without calling it."""
     if iscoroutinefunction(code) or iscoroutinefunction(type(code).__call__):
         return True
     if _AWAITABLE.match(str(getattr(code, "__annotations__", {}).get("return"))):
         return True
-    names = set(getattr(getattr(code, "__code__", None), "co_names", ()))
+    names = _names_in(code)
     if names >= {"asyncio", "run"} or names & {"run_until_complete", "async_to_sync"}:
         return False
     if "asyncio" in names and names & _MAKE_FUTURES:

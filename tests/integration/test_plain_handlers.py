@@ -6,7 +6,7 @@ import signal
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial, wraps
 from queue import SimpleQueue
@@ -147,6 +147,50 @@ async def test_a_callable_may_pass_its_context_to_a_coroutine(flo_cluster, flo_n
         worker = client.new_queue_worker(queue="q", handler=wrap(handle), concurrency=2)
         await asyncio.wait_for(worker.run(), WAIT_S)
     assert sorted(seen) == [(1, 1), (2, 1), (3, 1)]
+
+
+def in_found_loop(code):
+    def handle(ctx):
+        with suppress(RuntimeError):
+            return asyncio.get_running_loop().create_task(code(ctx))
+        return asyncio.run(code(ctx))
+
+    return handle
+
+
+def in_any_loop(code):
+    def handle(ctx):
+        try:
+            return asyncio.create_task(code(ctx))
+        except RuntimeError:
+            return asyncio.run(code(ctx))
+
+    return handle
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.parametrize("is_direct", [False, True])
+@pytest.mark.parametrize(
+    "wrap", [in_any_loop, in_found_loop, lambda code: lambda ctx: in_any_loop(code)(ctx)]
+)
+async def test_a_handler_may_fall_back_from_a_task_to_a_new_loop(
+    flo_cluster, flo_namespace, wrap, is_direct
+):
+    def send(ctx):
+        return client.queue.enqueue("done", ctx.attempt)
+
+    async def work(ctx):
+        await send(ctx)
+
+    async with FloClient(flo_cluster.endpoints, namespace=flo_namespace) as client:
+        await client.queue.enqueue("q", 1)
+        worker = client.new_queue_worker(queue="q", handler=wrap(send if is_direct else work))
+        running = asyncio.create_task(worker.run())
+        done = await client.queue.dequeue("done", block=WAIT_S)
+        worker.stop()
+        await running
+        assert [each.json() for each in done.messages] == [1]
+        assert not (await client.queue.dequeue("done")).messages
 
 
 def test_the_master_of_uwsgi_warns_of_a_loop_and_pauses_after_it(client, monkeypatch, caplog):
