@@ -104,7 +104,8 @@ RULES: Final = (
         "a queue has reached its limit",
         "queue {name} in namespace {namespace} has reached its limit of {detail}",
         "enqueues are refused; start more consumers, or raise the limit with `flo queue limit QUEUE"
-        " --max-messages N --max-bytes N -n NAMESPACE`",
+        " --max-messages N --max-bytes N -n NAMESPACE`; if handlers enqueue into their own queue or"
+        " in a cycle, more consumers do not help: set one queue's limits to 0",
     ),
     _rule(
         STALLED_RUNS,

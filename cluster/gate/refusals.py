@@ -272,7 +272,7 @@ def queue_full(result: Sequence[Any]) -> str:
     return (
         f"the queue {name[:64]!r} in namespace {namespace!r} holds {used} {noun}, and {added} more"
         f" would exceed its limit max_{unit}={limit}: {remedy}, or raise the limit with"
-        " `flo queue limit`"
+        " `flo queue limit`. If handlers enqueue in a cycle, remove the limit of one of its queues"
     )
 
 

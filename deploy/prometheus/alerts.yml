@@ -424,7 +424,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: a queue has reached its limit"
-          description: "Run `flo doctor`. To do: enqueues are refused; start more consumers, or raise the limit with `flo queue limit QUEUE --max-messages N --max-bytes N -n NAMESPACE`."
+          description: "Run `flo doctor`. To do: enqueues are refused; start more consumers, or raise the limit with `flo queue limit QUEUE --max-messages N --max-bytes N -n NAMESPACE`; if handlers enqueue into their own queue or in a cycle, more consumers do not help: set one queue's limits to 0."
       - alert: FloRunsStalled
         expr: max by (job, code) (flo_findings{code="runs_stalled"}) > 0
         for: 5m

@@ -2,7 +2,7 @@
 
 import asyncio
 import pickle
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 
 import pytest
@@ -185,6 +185,31 @@ async def test_a_full_queue_takes_the_outbox_of_its_own_handlers(client):
 
     await work_until(client, handle, 7)
     assert await held(client) == 0
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("targets", [{Q: Q}, {Q: "{t}other", "{t}other": Q}])
+async def test_a_cycle_of_full_queues_names_its_remedy(client, caplog, targets):
+    async def handle(ctx):
+        if ctx.json() == 1:
+            await client.queue.enqueue(targets[ctx.queue], 2)
+        else:
+            ctx.outbox.kv.incr(N)
+
+    async def have_all_warned():
+        warnings = "".join(each for each in caplog.messages if "remove the limit of one" in each)
+        return all(f"the queue {name!r}" in warnings for name in targets)
+
+    await client.queue.enqueue("{t}other", 1)
+    for name in targets:
+        await client.queue.set_limits(name, max_messages=1)
+    async with AsyncExitStack() as stack:
+        for name in targets:
+            worker = client.new_queue_worker(queue=name, handler=handle)
+            await stack.enter_async_context(running(worker))
+        await until(have_all_warned, True)
+        await client.queue.set_limits(Q, max_messages=0)
+        await until(lambda: client.kv.counter(N), len(targets))
 
 
 async def test_a_consume_queue_has_an_outbox_but_nothing_to_acknowledge(client):
