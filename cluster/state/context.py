@@ -103,6 +103,9 @@ class BaseStateMachineContext:
     def rise(self, txn: WriteTransaction, before: int) -> None:
         """A hook that converts stored data after the feature level has risen from `before`."""
 
+    def note_rollback(self, txn: WriteTransaction) -> None:
+        """A hook for a partition that continues from older data."""
+
     def begin_entry(self, txn: WriteTransaction, index: int, stamp_ms: int) -> None:
         """Called before an entry is applied."""
         self.txn = txn

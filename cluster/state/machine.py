@@ -245,6 +245,7 @@ class StateMachine:
         at_ms = context.stamp_ms or now_us // 1000
         context.revision = first_version(context.revision, at_ms, now_us)
         context.last_id += VERSIONS_APART
+        context.note_rollback(txn)
         context.recent.begin(context.revision)  # Watches start over.
         context.recent.deletions.begin(txn, context.revision)
 
