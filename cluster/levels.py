@@ -363,7 +363,7 @@ WRITE_RECEIPTS: Final = 21
 """From this level on the step of an outbox write can record its delivery or rejection."""
 
 OVERDUE_SLEEPS: Final = 21
-"""From this level on a sleep beside a wait for an event ends only after the earlier events."""
+"""From this level on a sleep or timeout beside an event wait ends only after the earlier events."""
 
 UNREAD_INPUT: Final = 21
 """From this level on a run hands on or notes what it has not read, and a message can start it."""

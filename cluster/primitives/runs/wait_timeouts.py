@@ -3,7 +3,7 @@
 An event reaches its wait a moment after it was emitted, or much later while an engine restarts. So
 a wait for one is *overdue* first: a system key asks the follower, which answers with a HEAR without
 data once it has delivered all earlier events. Meanwhile `wake_ms` is the end of the patience.
-A sleep beside such a wait may be its rival or its `asyncio.timeout`, and is treated alike.
+A sleep or timeout beside such a wait may be its rival, and is treated alike.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.system import system_namespace
 from cluster.primitives.runs import rows, steps, system
 from cluster.primitives.runs.moves import save
+from cluster.state.store import Table
 from flo.wire.messages.event_keys import EVENT_CURSOR, overdue_key
 from flo.wire.run_terms import StepKind
 
@@ -25,7 +26,10 @@ if TYPE_CHECKING:
 
 PATIENCE_MS: Final = 3_600_000
 """So long after its time a wait ends even if no follower has answered."""
-_SLEEP: Final = int(StepKind.SLEEP)
+IMPORT_MARKS: Final = b"runs"
+"""Begins the keys in META of an unfinished import, which writes the cursors after the runs."""
+_RIVALS: Final = (int(StepKind.SLEEP), int(StepKind.RECEIVE), int(StepKind.CALL))
+_SCAN_COST: Final = 256
 
 
 def end_due(context: Context, run: Run, delivered_ms: int = 0) -> None:
@@ -34,16 +38,18 @@ def end_due(context: Context, run: Run, delivered_ms: int = 0) -> None:
     while 0 < run.wake_ms <= context.stamp_ms and context.posts.room > 0:
         step = steps.first_wait(context.txn, run)
         is_held = step.kind == steps.EVENT
-        if holds_sleeps and step.kind == _SLEEP and step.ended_ms > delivered_ms:
-            is_held = holds_sleeps = run.waits > 1 and _awaits_event(context.txn, run)
+        if holds_sleeps and step.kind in _RIVALS and step.ended_ms > delivered_ms:
+            is_held = holds_sleeps = run.waits > 1 and _awaits_event(context, run)
         if is_held and step.ended_ms > delivered_ms and _asks(context, run, step):
             break
         steps.end_wait(context, run, step, steps.ELAPSED)
     steps.wake(context, run)
 
 
-def _awaits_event(txn: ReadTransaction, run: Run) -> bool:
-    return any(len(row) > rows.WAIT_LISTENER_AT for _, row in rows.scan(txn, run, rows.WAIT))
+def _awaits_event(context: Context, run: Run) -> bool:
+    context.posts.room -= _SCAN_COST * run.waits
+    waits = rows.scan(context.txn, run, rows.WAIT)
+    return any(len(row) > rows.WAIT_LISTENER_AT for _, row in waits)
 
 
 def _asks(context: Context, run: Run, step: steps.Step) -> bool:
@@ -52,7 +58,9 @@ def _asks(context: Context, run: Run, step: steps.Step) -> bool:
     if context.level < OVERDUE_WAITS or step.ended_ms == step.began_ms or last_ms <= now_ms:
         return False
     if kv_get(context.txn, now_ms, system_namespace(run.namespace), EVENT_CURSOR) is None:
-        return False
+        key, _ = next(context.txn.scan(Table.META, IMPORT_MARKS), (b"", b""))
+        if context.level < OVERDUE_SLEEPS or not key.startswith(IMPORT_MARKS):
+            return False
     system.write(context, run.namespace, ((overdue_key(now_ms, run.id), b"", PATIENCE_MS),))
     run.wake_ms = last_ms
     return True

@@ -31,6 +31,7 @@ from cluster.primitives.runs.layouts import REJOIN
 from cluster.primitives.runs.record import place_run, read_run, write_run
 from cluster.primitives.runs.starting import forget_if_unused
 from cluster.primitives.runs.steps import CALL, open_steps
+from cluster.primitives.runs.wait_timeouts import IMPORT_MARKS
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.transfer.layouts import IMPORT_ROWS_AT
 from cluster.primitives.transfer.marks import FORGOTTEN_MAX
@@ -249,7 +250,7 @@ def join_children(context: Context, run_key: bytes) -> int:
 
 
 def _marks_of(source: int) -> bytes:
-    return b"runs" + source.to_bytes(8, "big")
+    return IMPORT_MARKS + source.to_bytes(8, "big")
 
 
 def _part_key(marks: bytes, run_id: bytes, number: int) -> bytes:

@@ -11,7 +11,8 @@ from flo.wire.messages.stream import StreamId
 from flo.wire.run_terms import StepStatus
 from tests.unit.node import small_cluster
 from tests.unit.node.event_kit import event
-from tests.unit.node.run_kit import NS, Runs, sleep
+from tests.unit.node.export_kit import exported, restore
+from tests.unit.node.run_kit import NS, Runs, call, receive, sleep
 
 OPEN, DONE, ELAPSED = StepStatus.OPEN, StepStatus.DONE, StepStatus.ELAPSED
 
@@ -87,6 +88,17 @@ def test_the_time_of_the_emit_decides_against_a_rival_sleep(runs, late_ms, order
     assert [step.order for step in runs.get(run).steps] == orders
 
 
+@pytest.mark.parametrize("rival", [receive(b"m", 1000), call(b"")._replace(ms=1000)])
+def test_an_event_in_time_wins_against_the_timeout_of_a_rival(runs, rival):
+    if not rival.name:
+        rival = rival._replace(child=runs.start(slot=2))
+    run, deadline_ms = past_the_deadline(runs, rival, ms=9000)
+    hear(runs, run, deadline_ms - 8000, b"{}")
+    runs.advance(0.1)
+    assert statuses(runs, run) == [DONE, ELAPSED]
+    assert [step.order for step in runs.get(run).steps] == [1, 2]
+
+
 def test_an_answer_ends_a_rival_sleep(runs):
     run, deadline_ms = past_the_deadline(runs, sleep(1000), ms=9000)
     hear(runs, run, deadline_ms - 8000)
@@ -99,3 +111,12 @@ def test_below_its_level_a_rival_sleep_ends_at_once(monkeypatch):
     runs = Runs()
     runs.define()
     assert statuses(runs, past_the_deadline(runs, sleep(1000), ms=9000)[0]) == [OPEN, ELAPSED]
+
+
+async def test_an_imported_wait_is_held_until_its_cursor_is_imported(runs):
+    run, deadline_ms = past_the_deadline(runs)
+    other = Runs()
+    other.advance(10)
+    await restore(other, await exported(runs))
+    hear(other, run, deadline_ms, b"{}")
+    assert statuses(other, run) == [DONE]
