@@ -26,6 +26,7 @@ from cluster.primitives.runs.end_counts import EndedRunCounts
 from cluster.primitives.runs.functions import Function, decode_function
 from cluster.primitives.runs.hints import RunHints
 from cluster.primitives.runs.posts import PartitionOutbox
+from cluster.primitives.runs.record import REJOIN_ALL, REJOIN_TIMER
 from cluster.primitives.stream.commands import drop_stream
 from cluster.primitives.stream.rows import STREAM_KIND, Stream, decode_stream, drop_part
 from cluster.primitives.transaction.outcomes import CommitOutcomeTable
@@ -178,6 +179,9 @@ class Context(BaseStateMachineContext):
             self.is_backfilling = backfill.begin(txn)
         if before < FLOW_CONTROL <= self.level or before < RELEASED_BACKOFFS <= self.level:
             lane_reviews.after_rise(self, txn)
+
+    def note_rollback(self, txn: WriteTransaction) -> None:
+        self.timers.add(txn, self.stamp_ms, REJOIN_TIMER, REJOIN_ALL)
 
     def begin_entry(self, txn: WriteTransaction, index: int, stamp_ms: int) -> None:
         super().begin_entry(txn, index, stamp_ms)

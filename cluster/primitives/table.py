@@ -28,7 +28,7 @@ from cluster.primitives.redis.unconfirmed_rows import HOLDER_TIMER
 from cluster.primitives.runs.lanes import LANE_TIMER
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED
 from cluster.primitives.runs.operations import ENGINE_OPERATIONS, RUN_OPERATIONS, run_due
-from cluster.primitives.runs.record import RUN_TIMER
+from cluster.primitives.runs.record import REJOIN_TIMER, RUN_TIMER
 from cluster.primitives.runs.stopped_code import lane_or_place_due
 from cluster.primitives.stream.layouts import STREAM_TRIM, TRIM_DRY_RUN_AT
 from cluster.primitives.stream.operations import STREAM_OPERATIONS
@@ -36,6 +36,7 @@ from cluster.primitives.stream.trim import AGE_TIMER, age_due
 from cluster.primitives.transaction.layouts import ranges_of
 from cluster.primitives.transaction.operations import TRANSACTION_OPERATIONS
 from cluster.primitives.transfer.operations import TRANSFER_OPERATIONS
+from cluster.primitives.transfer.rejoining import rejoin_due
 from cluster.primitives.usage.operations import USAGE_OPERATIONS
 from cluster.state.commands import ARGUMENTS_AT, CODE_AT, OPEN_SESSION, TOKEN_AT
 from cluster.state.fields import HEAD, U64, Number, is_row
@@ -225,6 +226,7 @@ RULES: Final = OperationHandlers(
         ENTRY_TIMER: entry_due,
         LEASE_TIMER: lease_due,
         RUN_TIMER: run_due,
+        REJOIN_TIMER: rejoin_due,
         LANE_TIMER: lane_or_place_due,
         HOLDER_TIMER: holder_due,
     },

@@ -30,7 +30,7 @@ ANSWER: Final = 0x1F045
 ANSWER_STEP_AT: Final = 6
 ANSWER_OUTPUT_AT: Final = 9
 REJOIN: Final = 0x1F046
-"""an imported caller, its step"""
+"""an imported caller, its step. A missing run as its own caller asks all runs to rejoin."""
 
 FORGET: Final = 0x1F047
 """A post that frees the name of a removed run: namespace, the value of its mark, its id."""

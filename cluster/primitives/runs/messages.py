@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
-from cluster.levels import ORIGINS, UNREAD_INPUT
+from cluster.levels import ORIGINS, ROLLBACKS, UNREAD_INPUT
 from cluster.primitives.runs import (
     event_listeners,
     message_keys,
@@ -18,7 +18,7 @@ from cluster.primitives.runs import (
 from cluster.primitives.runs.ending import add_caller, end_of, refuse_caller
 from cluster.primitives.runs.layouts import ANSWER, SEND_ONCE_IDEMPOTENCY_KEY_AT
 from cluster.primitives.runs.moves import enlarge, note, save
-from cluster.primitives.runs.record import CANCELLED, Run, find_run
+from cluster.primitives.runs.record import CANCELLED, REJOIN_HERE, REJOIN_TIMER, Run, find_run
 from cluster.primitives.stored_texts import NO_CALLER
 from cluster.state.commands import ARGUMENTS_AT, STATUS_AT
 from flo.wire.run_terms import DATA_BYTES_MAX, RUN_BYTES_MAX, SKIPPED, StepStatus
@@ -141,6 +141,8 @@ def answer(context: Context, command: Fields) -> None:
             steps.wake(context, run)
             save(context, run)
         return
+    if status == StepStatus.DROPPED and context.level >= ROLLBACKS:
+        run.cached = b""  # Only a replay makes the call again.
     if len(output) > DATA_BYTES_MAX:
         if run.by_engine or not run.size_class:  # Its function may have no worker that reads it.
             status, detail = int(StepStatus.FAILED), b"refused"
@@ -176,6 +178,8 @@ def rejoin(context: Context, command: Fields) -> None:
     code then makes the call again."""
     namespace, run_id, caller, step = command[ARGUMENTS_AT:]
     if find_run(context.txn, namespace, run_id) is None:
+        if caller == run_id and context.level >= ROLLBACKS:
+            context.timers.add(context.txn, context.stamp_ms, REJOIN_TIMER, REJOIN_HERE)
         end = (int(StepStatus.DROPPED), b"", b"refused")
         context.posts.add(context, (ANSWER, namespace, caller, step, run_id, *end))
     else:

@@ -15,6 +15,10 @@ from flo.wire.run_terms import RunSizeClass, RunState
 if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction, WriteTransaction
 
+REJOIN_TIMER: Final = 10
+REJOIN_ALL: Final = b"a"
+REJOIN_HERE: Final = b"h"
+"""The timers that begin the reviews of `transfer/rejoining.py`."""
 RUN_TIMER: Final = 7
 
 READY: Final = int(RunState.READY)
