@@ -5,7 +5,7 @@ The methods return coroutines, so that an operation gets its id where it is call
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from datetime import UTC, datetime
-from functools import partial
+from functools import partial, wraps
 from inspect import isawaitable, iscoroutine
 from itertools import islice
 from math import ceil
@@ -47,6 +47,9 @@ class Context:
 
     After each wait the function is replayed from the start, and completed operations return their
     stored results. Durations are seconds, a `timedelta`, or text such as "5m".
+
+    An operation that is never awaited does not execute. Unless it was closed, the worker logs that,
+    and the completed run has a `warning` in its history.
 
     Example:
         async def welcome(ctx: Context) -> None:
@@ -158,7 +161,7 @@ class Context:
             old.compare_arguments if compare_arguments is None else bool(compare_arguments),
             old.undo if undo is None else self._compensation(undo, (), {}, _UNDO_MISTAKE),
         )
-        return Context(self._replay, rules)
+        return _RunContext(self._replay, rules)
 
     @overload
     def step(
@@ -197,7 +200,9 @@ class Context:
         if work.func is not code and (function := _function_in(code)):
             steps.admit(self._replay, place, refusals.verify_options, function, self._rules)
         if not self._is_saga:
-            return steps.step(self._replay, place, work, codec, self._rules)
+            return self._replay.expect_await(
+                place.name, steps.step(self._replay, place, work, codec, self._rules)
+            )
         step = partial(steps.step, self._replay, place, work, codec, self._rules)
         return self._track(Effect(place, codec, self._rules, work), step)
 
@@ -217,6 +222,11 @@ class Context:
         `attempts=1`; if `undo` gets None for a child's missing result; if steps in a `gather` or
         other branches have succeeded and this call was not reached; or if the repeat fails. Patch
         a failed repeat with the step's result to have it undone, or with None if nothing is left.
+        It is also unfinished if `undo` reads its idempotency key and stands between two steps or
+        calls without `undo=`, since it may have needed the key of the second.
+
+        Another run that calls a keyed child which `undo` has undone gets the old result, and a
+        `warning` in its history. So does a retry, unless the guess gives `undo` to that call.
 
         Compensations execute as steps in reverse order, and then the run fails. A cancellation or
         missed deadline executes them only with `compensate_on_cancel`, the default of edition 2.
@@ -327,10 +337,10 @@ class Context:
             with_key=with_key,
         )
         if not self._is_saga:
-            return call()
+            return self._replay.expect_await(place.name, call())
         effect = Effect(place, result_codec(function), self._rules, values=(value,))
         effect.is_job = isinstance(function, Function) and not function._has_context
-        if key is not None and self._rules.undo and self._replay.host.uses_markers:
+        if key is not None and self._replay.host.uses_markers:
             effect.keyed_function = start.function
         return self._track(effect, call)
 
@@ -384,7 +394,9 @@ class Context:
             steps.call_each, self._replay, place, function, found, limit=limit, rules=rules
         )
         effect = Effect(place, result_codec(function), rules, values=found, is_map=True)
-        return self._track(effect, calls) if self._is_saga else calls()
+        if self._is_saga:
+            return self._track(effect, calls)
+        return self._replay.expect_await(place.name, calls())
 
     @overload
     async def start(
@@ -539,7 +551,8 @@ class Context:
                 await ctx.sleep("365d")
         """
         ms = span_ms("sleep", duration)
-        return steps.sleep(self._replay, self._place(StepKind.SLEEP, "sleep"), ms)
+        place = self._place(StepKind.SLEEP, "sleep")
+        return self._replay.expect_await(place.name, steps.sleep(self._replay, place, ms))
 
     def sleep_until(self, when: datetime) -> _Later[None]:
         """Suspends the run until a point in time, without occupying a worker or a thread.
@@ -560,7 +573,9 @@ class Context:
                 f"invalid sleep_until {when!r}: expected a datetime with a time zone"
             )
         place = self._place(StepKind.SLEEP, "sleep_until")
-        return steps.sleep_until(self._replay, place, ceil(when.timestamp() * 1000))
+        return self._replay.expect_await(
+            place.name, steps.sleep_until(self._replay, place, ceil(when.timestamp() * 1000))
+        )
 
     @overload
     def receive(
@@ -612,7 +627,9 @@ class Context:
         name_of("message name", name)
         ms = self._rules.timeout_ms if timeout is None else span_ms("timeout", timeout)
         place = steps.place_of(self._replay, StepKind.RECEIVE, name)
-        return steps.receive(self._replay, place, codec_of(kind), ms, default)
+        return self._replay.expect_await(
+            place.name, steps.receive(self._replay, place, codec_of(kind), ms, default)
+        )
 
     @overload
     def wait_for(
@@ -752,7 +769,8 @@ class Context:
             raise ValidationError(
                 "ctx.first needs awaitables, for example ctx.first(ctx.sleep(1), other())"
             )
-        return steps.first(self._replay, self._place(StepKind.VALUE, "first"), rivals)
+        place = self._place(StepKind.VALUE, "first")
+        return self._replay.expect_await(place.name, steps.first(self._replay, place, rivals))
 
     def checkpoint(self) -> _Later[None]:
         """Returns when the cluster has stored all earlier steps, so that no crash repeats them.
@@ -762,7 +780,8 @@ class Context:
                 await ctx.step(print, "expensive")
                 await ctx.checkpoint()
         """
-        return steps.checkpoint(self._replay, self._place(StepKind.VALUE, "checkpoint"))
+        place = self._place(StepKind.VALUE, "checkpoint")
+        return self._replay.expect_await(place.name, steps.checkpoint(self._replay, place))
 
     def continue_as_new(self, value: object = None) -> NoReturn:
         """Restarts the run with a new input, discarding its steps and compensations.
@@ -808,9 +827,10 @@ class Context:
         if "*" in event_name(event, is_pattern=True) and not replay.task.size_class:
             raise ValidationError(f"a wait for the pattern {event!r} needs {HIGHER_LIMITS}")
         place = steps.place_of(replay, StepKind.EVENT, event, self._mark(("match",), match))
-        return steps.wait_for(
+        wait = steps.wait_for(
             replay, place, codec, listen, ms=ms, default=default, is_whole=is_whole
         )
+        return replay.expect_await(place.name, wait)
 
     @property
     def _is_saga(self) -> bool:
@@ -830,7 +850,7 @@ class Context:
                 refusals.verify_undo(undo, effect.work)
             except ValidationError as error:
                 refusals.reject(replay, error)
-        return track(replay, effect, operation)
+        return replay.expect_await(effect.place.name, track(replay, effect, operation))
 
     def _place(
         self, kind: StepKind, name: str, mark: StepFingerprint | None = None
@@ -855,6 +875,23 @@ class Context:
         if unsent.verify is not None:
             steps.admit(self._replay, place, unsent.verify)
         return steps.remember(self._replay, place, unsent.receipt.encode(), unsent).decode()
+
+
+def _expecting_await(method: Callable[..., _Later[Any]]) -> Any:
+    @wraps(method)
+    def call(self: Context, /, *args: object, **keywords: object) -> _Later[Any]:
+        return self._replay.expect_await(method.__name__.encode(), method(self, *args, **keywords))
+
+    return call
+
+
+class _RunContext(Context):
+    """Notices calls of the `async def` methods, which stay such in `Context` for mocks of it."""
+
+    start = _expecting_await(Context.start)
+    send = _expecting_await(Context.send)
+    emit = _expecting_await(Context.emit)
+    publish = _expecting_await(Context.publish)
 
 
 def _function_in(code: object) -> Function[Any, Any] | None:

@@ -60,8 +60,8 @@ class CurrentRun:
         result. In a job it is the run's id, which the undo of its call gets too.
         """
         scope, key = self._scope, self._running.key
-        if isinstance(key, str):
-            return key
+        if not isinstance(key, bytes):
+            return key if isinstance(key, str) else key()
         if scope.salts is None:
             return self.id
         return idempotency_key(scope.run, scope.created_ms, scope.salts, key)

@@ -565,3 +565,60 @@ async def test_a_rollback_waits_for_the_code_of_an_early_child(app, bank, monkey
 
     world, run = await start(app, order, seconds=30)
     assert ((await world.end_of(run)).rollback, kinds(bank)) == ("finished", ["charge", "refund"])
+
+
+@simulated
+async def test_an_undo_that_reads_its_key_between_two_steps_is_reported(app, bank):
+    async def validate(): ...
+
+    @app.function
+    async def order(ctx: Context) -> None:
+        await ctx.step(validate)
+        ctx.compensate(bank.refund_key)
+        await ctx.step(bank.charge, "a")
+        raise NonRetryableError("no")
+
+    world, run = await start(app, order)
+    assert "key of validate, but may belong to charge" in (await world.end_of(run)).not_undone
+    await patch_and_continue(world, run)
+    assert kinds(bank) == ["charge", "refund"]
+
+
+@pytest.mark.parametrize("is_retry", [False, True])
+@simulated
+async def test_the_reuse_of_a_compensated_child_is_noted(app, bank, is_retry):
+    pay = app.function(bank.charge)
+
+    @app.function(compensate_on_cancel=not is_retry)
+    async def order(ctx: Context) -> None:
+        ctx.compensate(bank.refund_receipt, await ctx.call(pay, "goods", key="goods"))
+        await ctx.step(bank.decline, 0)
+
+    world, run = await start(app, order)
+    await world.end_of(run)
+    assert "may have undone" not in str(await run.details())
+    if is_retry:
+        await run.retry()
+    else:
+        run = await world.start(order)
+    await world.end_of(run)
+    assert "may have undone" in str(await run.details())
+    assert kinds(bank).count("charge") == 1
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.parametrize("is_closed", [False, True])
+@simulated
+async def test_a_forgotten_await_is_noted(app, bank, is_closed):
+    @app.function
+    async def order(ctx: Context) -> None:
+        undone = ctx.options(undo=bank.refund_key)
+        for each in ctx.step(bank.charge, "a"), undone.call("f"), ctx.sleep(1), ctx.emit("paid"):
+            if is_closed:
+                each.close()
+        await asyncio.gather(ctx.sleep(5), ctx.step(bank.charge, "b"))
+
+    world, run = await start(app, order)
+    assert (await world.end_of(run)).state == "completed"
+    found = str(await run.details())
+    assert "never awaited" not in found if is_closed else "executed: 4, such as 'charge'" in found

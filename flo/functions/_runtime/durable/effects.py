@@ -30,7 +30,7 @@ class Effect:
     is_job: bool = False
     """A child that can have no rollback of its own."""
     keyed_function: bytes = b""
-    """That of a child with a key and a declared undo. Other runs may call it too."""
+    """That of a child with a key. Other runs may call it too."""
     preceded_by: bytes = b""
     """The key of the `ctx.compensate` before it."""
     is_guessed: bool = False

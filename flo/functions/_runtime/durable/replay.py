@@ -7,6 +7,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from contextvars import Context
 from heapq import heappop, heappush
+from inspect import CORO_CREATED, getcoroutinestate
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from flo.exceptions import ValidationError
@@ -26,19 +27,21 @@ from flo.functions._runtime.task.journal import (
 from flo.functions._runtime.user_code.scope import TaskScope
 from flo.functions._runtime.worker.host import ConcurrencySlot, WorkerRuntime
 from flo.functions._store.gateway import BLOCK_MS, Gateway
-from flo.functions._store.step_fingerprints import StepFingerprint
+from flo.functions._store.step_fingerprints import PAGE_STEPS, StepFingerprint
 from flo.functions._store.step_ids import UNDO
-from flo.functions._store.values import describe
+from flo.functions._store.values import cut, describe, text_of
 from flo.functions.outbox import UnsentMessage
 from flo.functions.secret_types import NO_SECRETS
 from flo.functions.upcasters import Upcasters
-from flo.wire.messages.run import NewStep, RunDetails, Step, Task
+from flo.wire.messages.run import NewStep, RunDetails, RunHistoryEntry, Step, Task
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.run_sagas import WIND_DOWN_STEPS
 from flo.wire.run_terms import (
     LARGE_STEPS_MAX,
     STEPS_MAX,
+    TEXT_BYTES_MAX,
     WAITS_MAX,
+    WARNING,
     NextRunAction,
     StepKind,
     StepStatus,
@@ -143,6 +146,7 @@ class Replay:
         "_must_sync",
         "_needs_next_task",
         "_news",
+        "_operations",
         "_readers",
         "_ready",
         "_resting",
@@ -254,9 +258,7 @@ class Replay:
         self._timer: asyncio.TimerHandle | None = None
         self._watch: asyncio.Task[RunDetails] | None = None
         self._alarm: asyncio.TimerHandle | None = None
-        self._must_ask = False
-        self._must_sync = False
-        self._is_paused = False
+        self._must_ask = self._must_sync = self._is_paused = False
         self._has_retried = False
         self._needs_next_task = False
         """A step waits for the throttle, so the task ends when the running steps have ended."""
@@ -268,8 +270,34 @@ class Replay:
         self._unknown_s = self._judge_at_s = 0.0
         """When `_judge` has first found a branch that can be woken from outside; its next time."""
         self._doubts: list[tuple[JournalStepEntry, str]] = []
+        self._operations: list[tuple[Coroutine[Any, Any, Any], bytes]] = []
+        """Those that the code may not have awaited, with their names."""
 
     # --- for branches ---
+
+    def expect_await(self, name: bytes, work: Coroutine[Any, Any, Any]) -> Coroutine[Any, Any, Any]:
+        operations = self._operations
+        while operations and getcoroutinestate(operations[-1][0]) != CORO_CREATED:
+            operations.pop()
+        if not self.tree.is_closed:
+            operations.append((work, name))
+        return work
+
+    def warn(self, text: str, *, is_noted: bool | None = None) -> None:
+        """By default the run gets a note unless it needs the room for its marks."""
+        journal = self.journal
+        _logger.warning("run %s: %s", format_id(self.task.run), text)
+        if is_noted or (is_noted is None and not journal.notes and journal.count < PAGE_STEPS):
+            journal.notes += (RunHistoryEntry(WARNING, cut(text, TEXT_BYTES_MAX)),)
+
+    def warn_of_unawaited(self, *, is_noted: bool) -> None:
+        left = [name for it, name in self._operations if getcoroutinestate(it) == CORO_CREATED]
+        if left:
+            self.warn(
+                f"operations of ctx were never awaited, and have not executed: {len(left)}, such as"
+                f" {text_of(left[0])!r}. Add `await`, or close() one that is not needed",
+                is_noted=is_noted,
+            )
 
     def branch(self) -> Branch:
         branch = current.get()
@@ -498,6 +526,7 @@ class Replay:
             for _, _, parked in self._ready:
                 self.abandon(parked.entries)
             self.journal.abandon_unread()
+            self.warn_of_unawaited(is_noted=False)  # The next round begins without notes.
         self.end(TaskOutcome(NextRunAction.CONTINUE, data))
         raise asyncio.CancelledError
 
@@ -640,6 +669,7 @@ class Replay:
 
     def close(self) -> None:
         """Cancels the code."""
+        self._operations.clear()
         self._finishes_steps = False
         self.cancelled, self.searched_frame, self._resting = self.tree.close(), None, None
 
@@ -708,7 +738,7 @@ class Replay:
     def exposed(self) -> list[Branch]:
         """The branches that something outside the run may wake, timers aside."""
         self.searched_frame = None
-        holders = self.matcher.forms, self.undos, *self.journal.effects.values()
+        holders = self.matcher.forms, self.undos, self._operations, *self.journal.effects.values()
         of_worker = Replay, Journal, TaskScope, WorkerRuntime, Gateway
         found, objects = self.tree.exposed(holders, of_worker)
         if found:

@@ -85,6 +85,8 @@ class Rollback(Replay):
     """Takes over the task when the function's code is closed. It stores each step at once."""
 
     def finish(self, step: NewStep, *, stored_first: bool = True) -> JournalStepEntry:
+        if doubt := self._guessed_keys.pop(step.id, None):
+            self._leave(LEFT + step.id, step.name, doubt)
         return super().finish(step, stored_first=True)
 
     def _heed_stop(self) -> None:
@@ -104,6 +106,8 @@ class Rollback(Replay):
         self._by_id: defaultdict[bytes, list[Step]] = defaultdict(list)
         self._left: dict[bytes, str] = {}
         """What was not undone, by the id of the step that says so."""
+        self._guessed_keys: dict[bytes, str] = {}
+        """By the id of an undo, why the idempotency key that it has read may be wrong."""
         if (journal.compensates_on_cancel or journal.effects) and (pause_ms := await self._look()):
             return TaskOutcome(NextRunAction.RELEASE, amount=pause_ms)
         ending = await self.drive(self._play(run_probe))
@@ -193,6 +197,7 @@ class Rollback(Replay):
         running = set(filter(self._is_running, effects.values()))
         # One that follows another effect is probably that one's, but an early undo would be lost.
         early = {each.preceded_by for each in running if each.rules.undo is None}
+        following = {it.preceded_by: it for it in effects.values() if it.rules.undo is None}
         for key, registered in reversed(self.journal.undos.items()):
             name = registered.removeprefix(b"compensate ")
             if (effect := effects.get(key)) is not None and effect.rules.undo is not None:
@@ -201,9 +206,28 @@ class Rollback(Replay):
                 own = undo.effect if undo.has_key else None
                 is_settled = own and self._is_settled(own.ids)
                 if key not in early and undo.effect not in running and not is_settled:
-                    await self._execute(UNDO + key, undo, self._key_of(own))
+                    if own and own.keyed_function and UNDO + key not in self.journal.stored:
+                        await self._mark_undone(own)
+                    read = partial(self._read_key, UNDO + key, own, following.get(key))
+                    await self._execute(UNDO + key, undo, read if own else "")
             elif UNDO + key not in self.journal.stored:
                 self.block(_lack_of(name, self.journal.rollback or b""))
+
+    async def _mark_undone(self, effect: Effect) -> None:
+        mark = partial(undone_children.mark, self.host.gateway, effect.keyed_function)
+        for call in self._by_id[effect.place.id]:
+            if call.status == _DONE:
+                await insist(partial(mark, call.child))
+
+    def _read_key(self, undo_id: bytes, own: Effect | None, following: Effect | None) -> str:
+        """For the code of an undo, in any thread."""
+        if own and following and following is not own:
+            self._guessed_keys[undo_id] = (
+                f"it has used the idempotency key of {text_of(own.place.name)}, but may belong to"
+                f" {text_of(following.place.name)}: check both and patch this step, and declare the"
+                " undo with ctx.options(undo=...)"
+            )
+        return self._key_of(own)
 
     async def _undo_declared(self, effect: Effect, undo: Compensation) -> None:
         """A call that was made again has several children, and each is undone."""
@@ -360,7 +384,11 @@ class Rollback(Replay):
         )
 
     async def _execute(
-        self, step_id: bytes, undo: Compensation, key: str, codec: Codec[Any] | None = None
+        self,
+        step_id: bytes,
+        undo: Compensation,
+        key: str | Callable[[], str],
+        codec: Codec[Any] | None = None,
     ) -> bytes | None:
         """Returns the output, or None after a failure."""
         rules, limit_ms = undo.rules._replace(key=key), self._limit_ms

@@ -81,7 +81,7 @@ class StepOptions(NamedTuple):
     compare_arguments: bool | None = None
     """None for the setting of the function."""
     undo: "Compensation | None" = None
-    key: str = ""
+    key: str | Callable[[], str] = ""
     """Of an undo: the idempotency key of what it undoes."""
 
 
@@ -506,7 +506,7 @@ async def call(
     inherits: bool,
     with_key: Callable[..., RunStart],
 ) -> object:
-    journal = replay.journal
+    journal, is_suspect = replay.journal, False
     if (effect := journal.effects.get(place.id)) and (effect.is_sure or effect.is_guessed):
         # A rollback has undone the child with this key, so its result no longer holds.
         is_shared = bool(effect.keyed_function) and place.id not in journal.stored
@@ -515,7 +515,15 @@ async def call(
             is_own = journal.salts.get(start.run, journal.round) < journal.round
             if not (is_own or await _is_undone(replay, place, start.run, after.run)):
                 break
+            if is_suspect := not (is_own or effect.rules.undo):
+                break  # A guess must not start a second child for the key of another run.
             start = after
+    is_suspect |= journal.salts.get(start.run, journal.round) < journal.round
+    if is_suspect and place.id not in journal.stored and not replay.failure:
+        replay.warn(
+            f"the call of {text_of(place.name)} reuses run {format_id(start.run)}, which a rollback"
+            " may have undone: if so, use another key, or ctx.options(undo=...)"
+        )
     new = NewStep(*place, _OPEN, ms=ms, child=start.run)
     entry = await _wait(replay, new, _call_message(target, start, inherits=inherits))
     return _outcome(replay, entry, result_codec(target), "result")

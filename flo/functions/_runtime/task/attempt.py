@@ -59,7 +59,7 @@ from flo.functions._store.step_ids import ROLLBACK
 from flo.functions._store.value_limits import has_standard_limits
 from flo.functions._store.values import describe, text_of
 from flo.functions.app import Function
-from flo.functions.context import Context
+from flo.functions.context import _RunContext
 from flo.functions.secret_types import Secrets
 from flo.wire.messages.engine_terms import WORKFLOW
 from flo.wire.messages.run import FunctionList, RunGet, RunHistoryEntry, Step, Task
@@ -514,7 +514,7 @@ class FunctionRunAttempt:
             ms = settings.task_ms
             return limited(begun, ms, self.timeouts.expired) if ms else begun
         backoff_ms = settings.backoff_first_ms, settings.backoff_max_ms
-        context = Context(replay, StepOptions(settings.attempts, backoff_ms))
+        context = _RunContext(replay, StepOptions(settings.attempts, backoff_ms))
         if function._is_async:
             return cast(Awaitable[object], code(context, *arguments))
         return blocking.in_thread(replay, partial(code, blocking.Context(context), *arguments))
@@ -707,6 +707,7 @@ class FunctionRunAttempt:
                 replay.failure = ending  # Other branches finish what they have begun.
                 return
         if ending.next is NextRunAction.COMPLETE and not replay.tree.is_closed:
+            replay.warn_of_unawaited(is_noted=True)
             left = (each.step for each in self._journal.stored.values())
             if unasked := [text_of(step.id) for step in left if step.kind != StepKind.TRY]:
                 message = "%s did not replay %d of its stored steps, such as %r"

@@ -1,5 +1,6 @@
 """The context variable that tells user code which run it belongs to."""
 
+from collections.abc import Callable
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -88,7 +89,7 @@ class RunningAttempt(NamedTuple):
     step: str | None
     attempt: int
     attempts: int
-    key: bytes | str = b""
+    key: bytes | str | Callable[[], str] = b""
     """The idempotency key, or the id of the step from which it is derived."""
     results: list[object] | None = None
     """Of a step with an undo: gets the result, even if nobody awaits it any more."""
