@@ -330,7 +330,7 @@ class Context:
         `attempts=1`; if `undo` gets None for a child's missing result; if steps in a `gather` or
         other branches have succeeded and this call was not reached; or if the repeat fails. Patch
         a failed repeat with the step's result to have it undone, or with None if nothing is left.
-        It is also unfinished if `undo` reads its idempotency key and stands between two steps or
+        The run gets a `warning` if `undo` reads its idempotency key and stands between two steps or
         calls without `undo=`, since it may have needed the key of the second.
 
         Another run that calls a keyed child which `undo` has undone gets the old result, and a

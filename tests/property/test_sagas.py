@@ -579,8 +579,8 @@ async def test_an_undo_that_reads_its_key_between_two_steps_is_reported(app, ban
         raise NonRetryableError("no")
 
     world, run = await start(app, order)
-    assert "key of validate, but may belong to charge" in (await world.end_of(run)).not_undone
-    await patch_and_continue(world, run)
+    assert not (await world.end_of(run)).not_undone
+    assert "key of validate, but may belong to charge" in str(await run.details())
     assert kinds(bank) == ["charge", "refund"]
 
 

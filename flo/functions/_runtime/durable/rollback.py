@@ -86,7 +86,7 @@ class Rollback(Replay):
 
     def finish(self, step: NewStep, *, stored_first: bool = True) -> JournalStepEntry:
         if doubt := self._guessed_keys.pop(step.id, None):
-            self._leave(LEFT + step.id, step.name, doubt)
+            self.warn(f"{text_of(step.name)} {doubt}")
         return super().finish(step, stored_first=True)
 
     def _heed_stop(self) -> None:
@@ -223,9 +223,9 @@ class Rollback(Replay):
         """For the code of an undo, in any thread."""
         if own and following and following is not own:
             self._guessed_keys[undo_id] = (
-                f"it has used the idempotency key of {text_of(own.place.name)}, but may belong to"
-                f" {text_of(following.place.name)}: check both and patch this step, and declare the"
-                " undo with ctx.options(undo=...)"
+                f"has used the idempotency key of {text_of(own.place.name)}, but may belong to"
+                f" {text_of(following.place.name)}: check both, and declare the undo with"
+                " ctx.options(undo=...)"
             )
         return self._key_of(own)
 
