@@ -84,6 +84,7 @@ _CHANGES_OF_21 = [
     "a commit can acknowledge messages and records",
     "a message can start or restart its run, and never fails it",
     "a run notes unread messages, and hands unread events on to its next round",
+    "an event that was emitted in time wins against a rival sleep or timeout",
 ]
 
 LEVELS: tuple[Level, ...] = (

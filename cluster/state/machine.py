@@ -244,7 +244,8 @@ class StateMachine:
         now_us, context.sessions.last_session = RENUMBER_ENTRY.unpack(entry)
         at_ms = context.stamp_ms or now_us // 1000
         context.revision = first_version(context.revision, at_ms, now_us)
-        context.last_id += VERSIONS_APART
+        # Other partitions remember the ids of posts, also from an earlier return to this state.
+        context.last_id += VERSIONS_APART + max(0, now_us - at_ms * 1000)
         context.note_rollback(txn)
         context.recent.begin(context.revision)  # Watches start over.
         context.recent.deletions.begin(txn, context.revision)
