@@ -5,7 +5,7 @@ from __future__ import annotations
 from ipaddress import IPv4Network, IPv6Network  # noqa: TC003  # mypyc needs them
 from typing import Any, Final, NamedTuple
 
-from flo.wire.messages.access import ADMIN
+from flo.wire.messages.access import ADMIN, KEYS_MAX
 from flo.wire.messages.engine_terms import ENGINE
 
 
@@ -54,6 +54,11 @@ class ApiKey(NamedTuple):
     def to_json(self) -> dict[str, Any]:
         return {**self._asdict(), "digest": self.digest.hex(), "scope": self.scope.hex()}
 
+    @property
+    def fingerprint(self) -> str:
+        """Differs for a key that is deliberately created again."""
+        return f"{self.digest[:8].hex()}-{self.created_ms:x}"
+
     def grant(self) -> Grant:
         if self.scope:
             return Grant(self.name, 0, {self.scope: self.right})
@@ -80,15 +85,26 @@ class ApiKeyTable(NamedTuple):
     is_closed: bool = False
     """Whether callers need a key. It stays so when the last key is removed."""
     keys: tuple[ApiKey, ...] = ()
+    revoked: tuple[str, ...] = ()
+    """The fingerprints of the last keys that this node has seen removed. They are not in the
+    control partition, so they survive its rollback."""
+
+    def without(self, revoked: tuple[str, ...]) -> ApiKeyTable:
+        known = set(revoked)
+        keys = tuple([each for each in self.keys if each.fingerprint not in known])
+        return ApiKeyTable(self.version, self.is_closed, keys, revoked[-KEYS_MAX:])
 
     def to_json(self) -> dict[str, Any]:
         keys = [each.to_json() for each in self.keys]
-        return {"version": self.version, "closed": self.is_closed, "keys": keys}
+        revoked = {"revoked": list(self.revoked)} if self.revoked else {}
+        return {"version": self.version, "closed": self.is_closed, "keys": keys, **revoked}
 
 
 def table_of_json(content: dict[str, Any]) -> ApiKeyTable:
     keys = tuple([key_of_json(each) for each in content["keys"]])
-    return ApiKeyTable(content["version"], content["closed"], keys)
+    return ApiKeyTable(
+        content["version"], content["closed"], keys, tuple(content.get("revoked", ()))
+    )
 
 
 class TrustedNetwork(NamedTuple):

@@ -210,12 +210,11 @@ class ApiKeySync:
         if table is None:
             return
         digests = {each.digest for each in table.keys}
-        if table.is_closed != former.is_closed or any(
-            each.digest not in digests for each in former.keys
-        ):
+        removed = tuple([each.fingerprint for each in former.keys if each.digest not in digests])
+        if table.is_closed != former.is_closed or removed:
             self._draining = self._dispatcher.calls_under_way()
         self.used_ms = {key: at for key, at in self.used_ms.items() if key in digests}
-        self.gate.set_table(table)
+        self.gate.set_table(table.without(former.revoked + removed))
 
     def _judge(self) -> None:
         """Decides whether the node knows enough to serve data."""
