@@ -1,18 +1,22 @@
-"""Carries over the keys that stopped nodes keep in files beside their partitions."""
+"""Carries over what the files of stopped nodes, or later restore points, know about keys."""
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import cast
 
 from cluster.control import keyring, keys
 from cluster.control.topology import CONTROL
 from cluster.gate.grants import ApiKeyTable, table_of_json
 from cluster.levels import ACCESS
-from cluster.restore.replay import apply_all
-from cluster.restore.states import ScratchPartitionStores, raise_level
+from cluster.restore.replay import apply_all, replay
+from cluster.restore.states import ScratchPartitionStores, plain_errors, raise_level
 from cluster.state.commands import encode_entry
 from cluster.storage.records import COMMANDS_KIND, RaftLogEntry
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed
+from flo._backup.files import BackupError, quiet
+from flo._backup.manifests import read_manifest
+from flo._backup.sets import finished_sets
 from flo.wire.runs.run_ops import SYSTEM_COMMIT
 
 
@@ -51,6 +55,47 @@ def update_keys(
         newest = newest._replace(version=newest.version + 1, is_closed=True)
     if newest is not stored:
         write_keys(states, newest)
+    revoked = tuple([each for table in tables for each in table.revoked])
+    _keep_only(states, newest.without(revoked), warn)
+
+
+def apply_later_revocations(
+    states: ScratchPartitionStores, backup: Path, restored: Path, warn: Callable[[str], None]
+) -> None:
+    """Removes the API keys that the last readable restore point of a backup no longer has."""
+    stored = states.api_keys() or ApiKeyTable()
+    for manifests in reversed(finished_sets(backup)) if stored.keys else ():
+        if manifests[-1] == restored:
+            return
+        try:
+            with (
+                TemporaryDirectory(dir=states.folder) as folder,
+                plain_errors(states.folder),
+                ScratchPartitionStores(Path(folder), states.partition_count) as later,
+            ):
+                replay(later, map(read_manifest, manifests), [CONTROL], quiet)
+                latest = later.api_keys() or stored
+        except BackupError as error:
+            warn(f"cannot check later restore points for revoked API keys: {error}")
+            if restored in manifests:
+                return
+        else:
+            _keep_only(states, latest, warn)
+            return
+
+
+def _keep_only(
+    states: ScratchPartitionStores, valid: ApiKeyTable, warn: Callable[[str], None]
+) -> None:
+    stored, digests = states.api_keys() or ApiKeyTable(), {each.digest for each in valid.keys}
+    if names := [each.name for each in stored.keys if each.digest not in digests]:
+        kept = tuple([each for each in stored.keys if each.digest in digests])
+        write_keys(states, ApiKeyTable(stored.version + 1, stored.is_closed, kept))
+        states.store()
+        warn(
+            f"API keys that were revoked later are not restored: {', '.join(names)}. To create "
+            "new ones without a key, pass --secret-file to the nodes and to `flo key create`"
+        )
 
 
 def write_keys(states: ScratchPartitionStores, newest: ApiKeyTable) -> None:

@@ -19,6 +19,7 @@ from cluster.restore.directories import write_directories
 from cluster.restore.dropped import DroppedLogTail
 from cluster.restore.node_copies import NodeDirectoryRestorer, PartitionCopyLogEnd
 from cluster.restore.node_files import FOUNDING
+from cluster.restore.node_keys import apply_later_revocations
 from cluster.restore.repartition import repartitioned
 from cluster.restore.replay import replayed
 from cluster.restore.salvage.backups import salvage_backup
@@ -87,6 +88,7 @@ class RestoreReport(NamedTuple):
     dropped: Sequence[DroppedLogTail] = ()
     lost: Sequence[LostObject] = ()
     """What a salvage has left out."""
+    key_names: Sequence[str] = ()
 
 
 def restore(request: RestoreRequest, stage: Stage, warn: Callable[[str], None]) -> RestoreReport:
@@ -196,6 +198,7 @@ class _BackupSource:
         self._warn, self._partitions = warn, request.partitions
         self._on_mismatch = (lambda error: warn(str(error))) if request.allow_mismatch else None
         self._attempt = _attempt(request)
+        self._backup = request.sources[0]
         self._chain = chain_to(
             choose(request.sources[0], request.at_ms), checks_files=not request.salvage
         )
@@ -219,10 +222,13 @@ class _BackupSource:
                 count = read_manifest(self._chain[0]).partition_count
                 states = stack.enter_context(ScratchPartitionStores(staging.work, count))
                 lost = salvage_backup(states, self._chain, advance, self._warn)
-                return states, RestoreReport(manifest=str(self._chain[-1]), lost=lost)
-            replaying = replayed(self._chain, staging.work, advance, on_mismatch=self._on_mismatch)
-            states = stack.enter_context(replaying)
-        return states, RestoreReport(manifest=str(self._chain[-1]))
+            else:
+                replaying = replayed(
+                    self._chain, staging.work, advance, on_mismatch=self._on_mismatch
+                )
+                states, lost = stack.enter_context(replaying), []
+        apply_later_revocations(states, self._backup, self._chain[-1], self._warn)
+        return states, RestoreReport(manifest=str(self._chain[-1]), lost=lost)
 
 
 class _NodeDirectorySource:
@@ -285,6 +291,7 @@ def _write(
         partitions=count,
         replication=effective_replication(request.replication, len(request.folders)),
         is_closed=api_keys is not None and api_keys.is_closed,
+        key_names=[] if api_keys is None else [each.name for each in api_keys.keys],
         has_secrets=_has_secrets(states),
     )
     is_placed_anew = count != states.partition_count

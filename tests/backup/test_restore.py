@@ -306,3 +306,25 @@ async def test_an_emptied_node_cannot_take_a_restored_nodes_place(old, tmp_path,
         await nodes.start(3)
         await until(lambda: "empty or different data directory" in caplog.text)
         assert read_founding(tmp_path / "node-1").cluster_id == nodes.report["cluster_id"]
+
+
+@pytest.mark.nightly(after=1)
+@pytest.mark.parametrize("options", [(), ("--salvage",), ("--partitions", 3)])
+async def test_a_key_that_a_later_restore_point_lacks_stays_revoked(tmp_path, options):
+    backups = tmp_path / "backups"
+    async with running(tmp_path / "old", 1) as nodes:
+        kept, revoked = [await nodes.create_key(name) for name in ("kept", "revoked")]
+        at = datetime.fromtimestamp(await back_up(nodes, backups) / 1000, UTC).isoformat()
+        await nodes.remove_key("revoked")
+        await back_up(nodes, backups)
+    arguments = [backups, "--at", at, *options]
+    async with restored(arguments, tmp_path / "new") as nodes, client_of(nodes, kept) as client:
+        await client.kv.get("key")
+        with pytest.raises(FloError, match="API key"):
+            async with client_of(nodes, revoked) as refused:
+                await refused.kv.get("key")
+        assert "too: kept. Run `flo key remove NAME`" in " ".join(nodes.report["notes"])
+    flip(max(backups.glob("*/*-*.json")), 20)
+    ran = await asyncio.to_thread(flo, "restore", *arguments, "--data-dir", tmp_path / "other")
+    assert "cannot check later restore points" in ran.stderr
+    assert "too: kept, revoked." in ran.stdout

@@ -106,8 +106,15 @@ def _notes(
             "Unconfirmed entries of the log were applied, because they may have been "
             "acknowledged to clients."
         )
-    if report.is_closed:
-        notes.append("API keys were restored too: remove any key that has been revoked since then.")
+    if report.key_names:
+        notes.append(
+            f"API keys were restored too: {', '.join(report.key_names)}. Run `flo key remove NAME` "
+            "for any that has been revoked since then."
+        )
+    elif report.is_closed:
+        notes.append(
+            "API keys are required, but none is left: run `flo key create` with --secret-file."
+        )
     if report.has_secrets:
         notes.append(
             "To decrypt the secrets of functions, start the nodes with the original "
