@@ -14,7 +14,7 @@ import lmdb
 
 from cluster.state.errors import CorruptState
 from cluster.storage.files import sync_path
-from cluster.storage.lmdb_pages import read_meta
+from cluster.storage.lmdb_pages import meta_of, read_meta
 from flo.wire.crc import crc32
 
 if TYPE_CHECKING:
@@ -67,7 +67,10 @@ def read_record(folder: Path) -> bytes:
 def read_metas(folder: Path) -> tuple[bytes, ...]:
     """The used bytes of both LMDB meta pages, as saved in the checkpoint. Raises OSError and
     CorruptState."""
-    return _BODY.unpack(read_record(folder)[_CRC_BYTES:])[-2:]
+    record = read_record(folder)
+    with (folder / "data.mdb").open("rb") as file:
+        _check_not_outdated(file.fileno(), record)
+    return _BODY.unpack(record[_CRC_BYTES:])[-2:]
 
 
 def write_record(folder: Path, record: bytes, *, is_first: bool) -> None:
@@ -96,9 +99,29 @@ def roll_back(data: Path, record: bytes) -> None:
         found = [read_meta(file.fileno(), offset) for offset in (0, page_bytes)]
         if all(each is not None and each.transaction < transaction for each in found):
             raise CorruptState("the state file is older than its checkpoint")
+        _check_not_outdated(file.fileno(), record)
         for offset, meta in ((0, first), (page_bytes, second)):
             if os.pread(file.fileno(), _META_BYTES, offset) != meta:
                 os.pwrite(file.fileno(), meta, offset)
+
+
+def _check_not_outdated(descriptor: int, record: bytes) -> None:
+    """Raises CorruptState if later commits may have reused the checkpoint's pages.
+
+    Each commit adds a row to LMDB's free list, and a pin keeps the rows from its own commit on. So
+    fewer rows prove that the pin had moved. Only meta pages are read: a power cut may tear others.
+    """
+    _, page_bytes, transaction, *metas = _BODY.unpack(record[_CRC_BYTES:])
+    saved = meta_of(metas[transaction % 2])
+    first, second = [read_meta(descriptor, offset) for offset in (0, page_bytes)]
+    if saved and first and second and abs(first.transaction - second.transaction) == 1:
+        last = first if first.transaction > second.transaction else second
+        commits = last.transaction - transaction
+        # A compacted copy begins with an empty free list.
+        if commits > 0 and last.free.rows < commits + min(1, saved.free.rows):
+            raise CorruptState(
+                "the checkpoint is too old for the state file, as in a copy of a running node"
+            )
 
 
 def _opened(data: Path) -> lmdb.Environment:

@@ -76,7 +76,11 @@ def read_meta(descriptor: int, offset: int) -> MetaPage | None:
     data = os.pread(descriptor, _META.size, offset)
     if len(data) < _META.size or data != os.pread(descriptor, _META.size, offset):
         return None
-    magic, free, main, last_page, transaction = _META.unpack(data)
+    return meta_of(data)
+
+
+def meta_of(data: bytes) -> MetaPage | None:
+    magic, free, main, last_page, transaction = _META.unpack_from(data)
     if magic != _FORMAT:
         return None
     return MetaPage(transaction, last_page + 1, tree_of(free), tree_of(main))

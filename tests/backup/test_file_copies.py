@@ -229,3 +229,17 @@ async def test_a_mounted_directory_is_restored_within_its_volume(images, tmp_pat
     restored, _ = await _run(_command(refused.value))
     assert restored == volume / "restored"
     await _check(restored, images[-3].writes)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("has_snapshots", [True, False])
+async def test_old_checkpoints_beside_newer_states_lose_nothing(images, tmp_path, has_snapshots):
+    copy = _update(tmp_path / "copy", images[-1])
+    for path in images[8].path.glob("state/*/checkpoint"):
+        shutil.copyfile(path, copy / path.relative_to(images[8].path))
+    if not has_snapshots:
+        shutil.rmtree(copy / "snapshots")
+        with pytest.raises(StartError, match=r"(?s)copy of a running node.*--salvage"):
+            await _check(copy, KEYS)
+        copy, _ = await _run(f"flo restore {copy} --salvage --data-dir {tmp_path / 'new'}")
+    await _check(copy, images[-1].writes)

@@ -4,6 +4,7 @@ import errno
 import os
 import shutil
 from contextlib import closing
+from random import Random
 
 import lmdb
 import pytest
@@ -125,6 +126,41 @@ def test_an_older_data_file_is_refused(store, tmp_path):
     shutil.copyfile(tmp_path / "older", store.path / "data.mdb")
     with pytest.raises(CorruptState, match="older than its checkpoint"):
         value_in(store.path)
+
+
+@pytest.mark.nightly(after=2)
+@pytest.mark.parametrize("seed", range(30))
+def test_an_older_checkpoint_is_refused_unless_its_rows_are_intact(store, tmp_path, seed):
+    def change():
+        with store.write() as txn:
+            for _ in range(random.choice([1, 1, 3, 30])):
+                txn.put(Table.KV, b"%d" % random.randrange(40), random.randbytes(3000))
+        if random.random() < 0.5:
+            checkpoint(store)
+
+    def rows_of(state):
+        assert state.check_pages(None) is None
+        with state.read() as txn:
+            return list(txn.scan(Table.KV, b""))
+
+    random, copy, refusals = Random(seed), tmp_path / "copy", 0
+    for _ in range(40):
+        change()
+    checkpoint(store)
+    expected = rows_of(store)
+    shutil.copytree(store.path, copy)
+    while refusals < 5:
+        change()
+        shutil.copyfile(store.path / "data.mdb", copy / "data.mdb")
+        try:
+            opened = LmdbStore(copy, boot_id="boot")
+        except CorruptState:
+            refusals += 1
+            assert (copy / "data.mdb").read_bytes() == (store.path / "data.mdb").read_bytes()
+        else:
+            assert rows_of(opened) == expected
+            opened.discard()
+    store.discard()
 
 
 def test_a_copy_is_rolled_back_and_its_source_stays(store, tmp_path):
