@@ -77,6 +77,11 @@ class SyncPositionGossip:
         """The same if another directory with its identity has written those entries."""
         self.outdated: set[NodeId] = set()
         """The connected peers that have lost entries."""
+        self.bypassed: set[NodeId] = set()
+        """The nodes without which this one has taken part in elections, before it knew its loss."""
+        self.delays_replication = False
+        """Whether this node has started among peers that lack a part of the history. Their leaders
+        must not overwrite its replicas before an outdated node has named those to set aside."""
         if not marks.is_copy or not self.delays_elections:
             marks.accept_location()
 
@@ -154,6 +159,8 @@ class SyncPositionGossip:
                     f" address: this directory is an outdated copy. {CLONE_ADVICE}"
                 )
         elif mark.start_id != own.start_id and mark.last > own.first:
+            if not self.delays_elections:
+                self.bypassed |= self._topology.document.nodes.keys() - self._heard
             self._marks.note_lost(mark.last)
             self.loss = (
                 f"node {sender} knows that this node had synced batch {mark.last} of its log, but "
@@ -178,6 +185,8 @@ class SyncPositionGossip:
                 continues = mark.moved_at >= known.last and is_direct == is_connected
             if is_direct and not continues:
                 self.outdated.add(sender)
+            if self.delays_elections and not continues:
+                self.delays_replication = True
             has_moved = is_direct and mark.address != known.address
             is_news = continues and (mark.last > known.last or has_moved)
         if is_news:
@@ -193,6 +202,8 @@ class SyncPositionGossip:
             if has_all or self._devices.clock.monotonic() >= self._wait_until:
                 self.delays_elections = False
                 self._marks.accept_location()
+        if not (self.delays_elections or self.outdated):
+            self.delays_replication = False
 
     def _send(self, node_id: NodeId, mark: WalSyncPosition) -> None:
         self._devices.network.send(node_id, [MARKS, list(mark)])

@@ -287,7 +287,7 @@ class NodePeerHandler:
         marks = self.marks
         if marks is None:
             return False
-        if self._has_lost_entries or node_id in marks.outdated:
+        if self._has_lost_entries or marks.delays_replication or node_id in marks.outdated:
             return True
         return kind in (PREVOTE, PREVOTE_REPLY) and marks.delays_elections
 
