@@ -237,6 +237,8 @@ class NodeCore:
         if self._marks.fork:
             self._fail(StartError(self._marks.fork))
             return
+        if self._marks.bypassed and self._rollback.notify_bypassed(self._marks.bypassed):
+            return
         damage = self._data.wal.damage
         damage = damage if damage and self._others_have_majority() else ""
         if self._marks.loss:
@@ -424,7 +426,7 @@ class NodeCore:
         )
         self._control_versions = ControlVersions(
             topology.document,
-            access.gate.table,
+            access.gate,
             self._parts.groups,
             registry,
             self._parts.dispatcher,
@@ -594,8 +596,7 @@ class NodeCore:
         for node in list(self._handler.rejected):
             self._network.disconnect(node, "the peer may run on a copy of a data directory")
         self._rollback.tick(delays_elections=self._marks.delays_elections)
-        if not self._data.directory.is_founder:  # No founder has set a replica aside.
-            self._control_versions.tick(self._tick_due)
+        self._control_versions.tick(self._tick_due, is_founder=self._data.directory.is_founder)
         self._check_log()
         self._parts.tick()
         if self.certificates is not None:

@@ -2,11 +2,12 @@
 
 A node keeps both in files beside the control partition, and accepts only higher versions. If the
 partition has gone back, the node would ignore its next changes, and its peers would refuse to serve
-with keys that seem outdated.
+with keys that seem outdated. Keys that this node knows as revoked are removed again.
 """
 
 from __future__ import annotations
 
+import logging
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from cluster.control.document import MembershipDocument
+    from cluster.gate.gate import AccessGate
     from cluster.gate.grants import ApiKeyTable
     from cluster.membership.registry import MembershipStore
     from cluster.partition.partition import Partition
@@ -33,50 +35,69 @@ if TYPE_CHECKING:
     from cluster.routing.dispatch import Dispatcher
     from cluster.services.multi_step import Script
 
+logger = logging.getLogger("flo.node")
+
 _AGAIN_S: Final = 1.0
 _WRITES_MAX: Final = 256
 
 
 class ControlVersions:
-    """`document` and `table` are those with which the node has started. Call `tick` often."""
+    """Create it with the members and keys with which the node has started. Call `tick` often."""
 
     def __init__(
         self,
         document: MembershipDocument,
-        table: ApiKeyTable,
+        gate: AccessGate,
         groups: Mapping[int, Partition],
         registry: MembershipStore,
         dispatcher: Dispatcher,
     ) -> None:
         self._document = document if document.version else None
-        self._table = table if table.version else None
+        self._table = gate.table if gate.table.version else None
         """Both are None once the control partition is known to have them, or later ones."""
+        self._gate = gate
+        self._reader = keys.ApiKeyTableReader()
+        self._checked_version = 0
         self._groups = groups
         self._registry = registry
         self._dispatcher = dispatcher
         self._check_at = 0.0
 
-    def tick(self, now: float) -> None:
+    def tick(self, now: float, *, is_founder: bool) -> None:
         control = self._groups.get(CONTROL)
         if now < self._check_at or control is None or not (control.serves and control.group.leader):
             return
         self._check_at = now + _AGAIN_S
-        if self._document is not None:
+        if self._document is not None and not is_founder:  # No founder has set a replica aside.
             edit = MembershipEdit(partial(_superseding, self._document), "cluster.rollback")
             self._registry.change(edit, self._document_checked)
-        if self._table is not None:
-            stored = control.read_applied(partial(keys.ApiKeyTableReader().read, -1))
+        if self._table is not None and not is_founder:
+            stored = control.read_applied(partial(self._reader.read, -1))
             if stored is not None:
                 self._check_keys(self._table, stored)
+        elif self._gate.table.revoked and not control.is_changing:
+            stored = control.read_applied(partial(self._reader.read, self._checked_version))
+            if stored is not None:
+                self._check_revoked(self._gate.table, stored)
 
     def _document_checked(self, outcome: object) -> None:
         if not isinstance(outcome, Refusal):
             self._document = None
 
     def _check_keys(self, own: ApiKeyTable, stored: ApiKeyTable) -> None:
-        if stored.version > own.version or stored.to_json() == own.to_json():
+        if stored.version > own.version or stored == own.without(()):
             self._table = None
-            return
+        else:
+            self._keep_only(own, stored)
+
+    def _check_revoked(self, own: ApiKeyTable, stored: ApiKeyTable) -> None:
+        valid = stored.without(own.revoked)
+        if valid.keys == stored.keys:
+            self._checked_version = stored.version
+        else:
+            self._keep_only(valid._replace(version=max(own.version, stored.version)), stored)
+
+    def _keep_only(self, own: ApiKeyTable, stored: ApiKeyTable) -> None:
         read = SystemKeysRead(keys.NAMESPACE, 0, keys.HEAD)
         asked = ClientRequest(read, None, ProtocolLimits(protocol=OWN))
         relay, timeout_s = control_relay(self._dispatcher), self._dispatcher.timeout_s
@@ -110,4 +131,10 @@ def _intersect(own: ApiKeyTable, stored: ApiKeyTable) -> Script[Answer]:
     expected = ExpectedVersion(keys.HEAD, 0 if row is None else row.version)
     # If they do not fit, the next check writes the rest.
     yield from ask(SystemKeysCommit(keys.NAMESPACE, 0, (expected,), tuple(writes[:_WRITES_MAX])))
+    if names:
+        logger.warning(
+            "removed API keys that a rollback may have made valid again: %s. `flo key create` with"
+            " --secret-file creates new ones",
+            ", ".join(names[:_WRITES_MAX]),
+        )
     return Done()

@@ -40,6 +40,8 @@ logger = logging.getLogger("flo.node")
 
 _ASK_EVERY_S: Final = 0.5
 _ANSWER_S: Final = 5.0
+_NOTIFY_S: Final = 2.0
+"""Running nodes dial at least once a second, and act within `_ASK_EVERY_S`."""
 _TERMS_APART: Final = 1_000_000
 """The lost part of the history has had fewer elections."""
 
@@ -78,6 +80,8 @@ class RollbackRecovery:
         self._request_turn = request_turn
         self._lacking = lacking
         self._ask_at = 0.0
+        self._notify_until = 0.0
+        self._bypassed: list[tuple[int, ReplicaId]] = []
         self._leaderless: set[int] = set()
         self._unanswered: set[NodeId] = set()
         self._found: dict[int, list[ReplicaFacts]] = {}
@@ -105,6 +109,30 @@ class RollbackRecovery:
             for node in calls.peers():
                 if calls.call(node, LOG_ENDS, numbers, _ANSWER_S, partial(self._answered, node)):
                     self._unanswered.add(node)
+
+    def notify_bypassed(self, nodes: set[NodeId]) -> bool:
+        """For an outdated node that has had leaders without `nodes`: makes them set their replicas
+        aside. Raft would miss the conflict if a term was used twice, or a snapshot is sent. Call it
+        until it returns false."""
+        now, directory = self._devices.clock.monotonic(), self._data.directory
+        if not self._notify_until:
+            self._notify_until = now + _NOTIFY_S
+            self._bypassed = [
+                (number, voter)
+                for number, each in self._groups.items()
+                for voter in each.group.members.current.voters
+                if each.group.leader and voter.node in nodes
+            ]
+            if self._bypassed:
+                self._record(
+                    f"node {self._topology.node_id} has served from an old copy of its data: the"
+                    f" cluster may lack acknowledged writes of the absent nodes {sorted(nodes)}"
+                )
+        if directory.level < ROLLBACKS:
+            return False  # No recovery election could follow.
+        for number, voter in self._bypassed:
+            self._handler.calls.tell_all(DIVERGED, (number, *voter))
+        return bool(self._bypassed) and now < self._notify_until
 
     def _needs_leader(self, number: int) -> bool:
         """Whether a partition has no leader, although the nodes of all its voters are connected."""
@@ -178,10 +206,12 @@ class RollbackRecovery:
         return bytes([LEVEL_KIND]) + level, bytes([RENUMBER_KIND]) + numbers
 
     def _report(self, number: int, index: int) -> None:
-        text = (
+        self._record(
             f"partition {number} continues from entry {index} of node {self._topology.node_id},"
             " since no majority of its voters had current data: later writes may be lost"
         )
+
+    def _record(self, text: str) -> None:
         logger.error("%s", text)
         record_rollback(self._data.directory.path, self._devices.clock.wall_ms(), text)
 

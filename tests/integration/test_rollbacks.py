@@ -7,6 +7,7 @@ from contextlib import closing
 import pytest
 
 from cluster.assembly.data import OpenNodeStorage
+from cluster.control.key_file import load_keys, store_keys
 from cluster.repair import rollback_files
 from flo import FloClient, FloError
 from tests.backup.restore_kit import flo
@@ -154,6 +155,67 @@ async def test_keys_and_members_of_a_lost_history_do_not_outrank_the_cluster(tmp
 
 
 @pytest.mark.nightly
+@pytest.mark.usefixtures("short_wait")
+async def test_a_key_stays_revoked_although_the_second_history_has_more_changes(tmp_path):
+    def names(node):
+        return [each.name for each in load_keys(nodes.data_dir(node)).keys]
+
+    async with nodes_here(tmp_path) as nodes:
+        await order(nodes, "key", "create", "revoked", "--allow", "admin", "--keep-open")
+        await snapshot(nodes, 1, 2)
+        await order(nodes, "key", "remove", "revoked")
+        await second_history(nodes, "a", "b")
+        await until(lambda: "b" in names(3))
+        assert names(3) == ["a", "b"]
+        await until(lambda: names(1) == names(2) == ["a", "b"])
+    table = load_keys(copy_of(nodes, 1))
+    store_keys(nodes.data_dir(1), table._replace(version=100))
+    sources = nodes.data_dir(1), nodes.data_dir(3)
+    ran = await asyncio.to_thread(flo, "restore", *sources, "--data-dir", tmp_path / "new")
+    assert "are not restored: revoked." in ran.stderr
+    assert not load_keys(tmp_path / "new").keys
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("short_wait")
+@pytest.mark.parametrize("writes", [6, 1000])
+@pytest.mark.parametrize("elections", [0, 1, 2])
+async def test_an_old_copy_and_a_lagging_node_drop_no_write_silently(tmp_path, elections, writes):
+    async with nodes_here(tmp_path) as nodes:
+        await write(nodes, 6)
+        await plan_reached(nodes)
+        await all_level(nodes)
+        await nodes.stop(2)
+        await write(nodes, 6)
+        await all_level(nodes)
+        shutil.copytree(nodes.data_dir(1), copy_of(nodes, 1))
+        for _ in range(elections):
+            await stop_without_hand_over(nodes)
+            await nodes.start(1, 3)
+            await write(nodes, 6)
+        await write(nodes, 6, tag="first")
+        first, third = nodes.running[1], nodes.running[3]._data.marks
+        batch = first._data.marks.batch
+        await until(lambda: third.peers[first._marks._own.incarnation].last >= batch)
+        await stop_without_hand_over(nodes)
+        place_copies(nodes, nodes, 1)
+        await nodes.start(1, 2)
+        await write(nodes, writes, tag="second")
+        await nodes.start(3)
+        await recovered(nodes)
+        await check_written(nodes, 6, tag="second")
+        await doctor_says(nodes, "node-3/diverged-1")
+    new, aside = tmp_path / "new/node-1", list(nodes.data_dir(3).glob("diverged-*"))
+    await asyncio.to_thread(flo, "restore", "--salvage", *aside, "--data-dir", new)
+    async with nodes_here(new.parent, founders=1) as nodes:
+        await check_written(nodes, 6, tag="first")
+
+
+async def stop_without_hand_over(nodes):
+    await asyncio.gather(*[nodes.running.pop(node).stop() for node in list(nodes.running)])
+
+
+@pytest.mark.nightly
 async def test_the_newest_copy_gets_its_damaged_state_from_an_older_one(tmp_path):
     async with nodes_here(tmp_path) as nodes:
         await write(nodes, 1000)
@@ -215,7 +277,7 @@ async def order(nodes, *words):
     assert ran.exit_code == 0, ran.stderr
 
 
-async def second_history(nodes):
+async def second_history(nodes, *new_keys):
     """Nodes 1 and 2 continue from their copies, in higher terms, before node 3 returns."""
     terms = {at: each.group.term for at, each in nodes.running[3]._parts.groups.items()}
     await nodes.stop_all()
@@ -225,6 +287,8 @@ async def second_history(nodes):
     await nodes.start(1, 2)
     await write(nodes, 6, tag="second")
     await until(lambda: all(each.group.leader for each in nodes.running[1]._parts.groups.values()))
+    for name in new_keys:
+        await order(nodes, "key", "create", name, "--allow", "admin", "--keep-open")
     await nodes.start(3)
     await recovered(nodes)
 
