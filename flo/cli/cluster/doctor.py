@@ -128,6 +128,10 @@ def _print(views: NodeStatuses, found: "list[Finding]") -> None:
     if len(machines) < len(_node_ids(views)):
         heard = sum(any(node.get("id") in views.documents for node in each) for each in machines)
         asked += f", on {heard} of {counted(len(machines), 'machine')}"
+    if indirect := sum(views.is_there(at) for at in _node_ids(views) if at not in views.documents):
+        asked += (
+            f", and {indirect} more {'is' if indirect == 1 else 'are'} connected to the cluster"
+        )
     if found:
         echo(f"{len(found)} finding{'s' * (len(found) > 1)}; {asked}")
     else:
