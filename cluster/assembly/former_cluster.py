@@ -31,6 +31,11 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.members")
 
 MARK: Final = "second-cluster.json"
+KEEP_WRITES: Final = (
+    "Do not delete the directory: only it has the writes that it has acknowledged. Move it to OLD, "
+    "and copy them with `flo restore OLD --data-dir saved`, `flo --embedded saved export "
+    "saved.jsonl` and, on the cluster, `flo import saved.jsonl`"
+)
 WAIT_S: Final = 0.5
 """Covers `PeerConfig.first_node_redial_s` and two long round trips."""
 _HANDSHAKES_S: Final = 5.0
@@ -99,5 +104,5 @@ def _reason(data_dir: Path, dialer: str) -> str:
         f"this node has bootstrapped a new cluster in {data_dir}, but {dialer} belongs to the "
         "previous cluster at this address. Start this node on an empty directory with --join and "
         "the peer address of another node. To keep the new cluster instead, give it another peer "
-        f"address, and delete {data_dir / MARK}"
+        f"address, and delete {data_dir / MARK}. {KEEP_WRITES}"
     )

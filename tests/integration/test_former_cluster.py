@@ -1,12 +1,14 @@
 """The first node of a cluster that grew by joins comes back empty, and without `join`."""
 
 import asyncio
+import re
 
 import pytest
 
 from cluster.assembly import former_cluster
 from cluster.errors import StartError
 from flo import FloClient
+from tests.backup.restore_kit import flo
 from tests.integration.nodes_here import NodesHere, check_written, plan_reached, write
 from tests.support.waiting import until
 
@@ -66,6 +68,25 @@ async def test_a_new_cluster_that_was_found_late_starts_no_more(nodes, monkeypat
     await nodes.start(1)
     async with FloClient(nodes.endpoint(1)) as client:
         assert (await client.kv.get("late")).value == b"kept"
+
+
+@pytest.mark.nightly
+async def test_the_named_commands_return_the_writes_of_a_new_cluster(nodes, monkeypatch, tmp_path):
+    monkeypatch.setattr(former_cluster, "WAIT_S", 0.0)
+    await nodes.stop(2, 3)
+    await nodes.start(1)
+    await write(nodes, 6, tag="late")
+    await nodes.start(2, 3)
+    await until(lambda: nodes.failures)
+    await nodes.stop(1)
+    nodes.data_dir(1).rename(tmp_path / "OLD")
+    monkeypatch.chdir(tmp_path)
+    restore, export, load = re.findall("`flo (.*?)`", str(nodes.failures[0]))
+    for command in (restore, export, f"--host {nodes.endpoint(2)} {load}"):
+        ran = await asyncio.to_thread(flo, *command.split())
+        assert ran.exit_code == 0, ran.stderr
+    await check_written(nodes, 6)
+    await check_written(nodes, 6, tag="late")
 
 
 @pytest.mark.parametrize(

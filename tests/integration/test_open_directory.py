@@ -407,7 +407,7 @@ def test_a_directory_grows_to_three_nodes_and_survives_the_loss_of_the_first(dat
         return FloClient.open(directories[at], linger_s=0, timeout_ms=60_000, **options)
 
     FloClient.open(directories[1], linger_s=0, **SMALL).close()
-    with pytest.raises(ValidationError, match="has a cluster of its own"):
+    with pytest.raises(ValidationError, match=r"has a cluster of its own.*flo restore OLD"):
         open_instance(1)
     until_sync(lambda: not is_running(pid_of(directories[1])))
     shutil.rmtree(directories[1])
@@ -419,6 +419,7 @@ def test_a_directory_grows_to_three_nodes_and_survives_the_loss_of_the_first(dat
         for command in (("doctor",), ("backup", "create", tmp_path / "backups")):
             done = flo_command("--embedded", directories[2], *command)
             assert done.returncode == 0, done.stdout + done.stderr
+            assert command != ("doctor",) or "2 more are connected" in done.stdout
         first.close()
         with pytest.raises(ConnectionFailedError, match="pass peer_listen"):
             FloClient.open(data, linger_s=0)

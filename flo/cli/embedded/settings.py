@@ -164,6 +164,7 @@ def node_config(directory: Path, settings: NodeSettings) -> "NodeConfig":
 
 def _check_join(config: "NodeConfig") -> None:
     """A node with data ignores `join`, so instances that have each run alone would stay apart."""
+    from cluster.assembly.former_cluster import KEEP_WRITES
     from cluster.control.directory_files import read_standing
     from cluster.storage.sealed_files import DataDirectoryError
 
@@ -175,7 +176,7 @@ def _check_join(config: "NodeConfig") -> None:
             raise ConfigurationError(
                 f"{config.data_dir} has a cluster of its own, so it cannot join {config.join[0]}:"
                 " use an empty directory. If the others are to join this one, list"
-                f" {config.own.address} first in join"
+                f" {config.own.address} first in join. {KEEP_WRITES}"
             )
 
 
