@@ -58,6 +58,12 @@ def replica_facts(group: RaftGroup, log: GroupLog, stamp_ms: int = 0) -> Replica
     return ReplicaFacts(group.members.own, group.term, group.is_leader, committed, last, stamp_ms)
 
 
+def _facts_in(row: object) -> ReplicaFacts:
+    replica, term, is_leader, committed, last, stamp_ms, *_ = cast("Any", row)
+    ends = EntryMark(*committed), EntryMark(*last)
+    return ReplicaFacts(ReplicaId(*replica), term, is_leader, *ends, stamp_ms)
+
+
 class RollbackRecovery:
     """Call `tick` often. `lacking` tells why the cluster cannot go to a level."""
 
@@ -81,7 +87,7 @@ class RollbackRecovery:
         self._lacking = lacking
         self._ask_at = 0.0
         self._notify_until = 0.0
-        self._bypassed: list[tuple[int, ReplicaId]] = []
+        self._bypassed: tuple[int, ...] = ()
         self._leaderless: set[int] = set()
         self._unanswered: set[NodeId] = set()
         self._found: dict[int, list[ReplicaFacts]] = {}
@@ -111,28 +117,43 @@ class RollbackRecovery:
                     self._unanswered.add(node)
 
     def notify_bypassed(self, nodes: set[NodeId]) -> bool:
-        """For an outdated node that has had leaders without `nodes`: makes them set their replicas
-        aside. Raft would miss the conflict if a term was used twice, or a snapshot is sent. Call it
-        until it returns false."""
-        now, directory = self._devices.clock.monotonic(), self._data.directory
+        """For an outdated node that has had leaders without `nodes`: compares its logs with theirs.
+        Raft would miss a conflict if a term was used twice, or a snapshot is sent. Call it until it
+        returns false."""
+        now = self._devices.clock.monotonic()
         if not self._notify_until:
             self._notify_until = now + _NOTIFY_S
-            self._bypassed = [
-                (number, voter)
-                for number, each in self._groups.items()
-                for voter in each.group.members.current.voters
-                if each.group.leader and voter.node in nodes
-            ]
+            self._bypassed = tuple([at for at, each in self._groups.items() if each.group.leader])
             if self._bypassed:
                 self._record(
                     f"node {self._topology.node_id} has served from an old copy of its data: the"
                     f" cluster may lack acknowledged writes of the absent nodes {sorted(nodes)}"
                 )
-        if directory.level < ROLLBACKS:
-            return False  # No recovery election could follow.
-        for number, voter in self._bypassed:
-            self._handler.calls.tell_all(DIVERGED, (number, *voter))
-        return bool(self._bypassed) and now < self._notify_until
+        # Below that level no recovery election could follow.
+        if self._data.directory.level < ROLLBACKS or not self._bypassed or now > self._notify_until:
+            return False
+        compare = partial(self._compare, nodes)
+        for node in sorted(nodes):
+            self._handler.calls.call(node, LOG_ENDS, self._bypassed, _ANSWER_S, compare)
+        return True
+
+    def _compare(self, absent: set[NodeId], rows: Parts) -> None:
+        """Of two histories, the one with the higher term continues, and else the present one."""
+        for number, row in zip(self._bypassed, rows, strict=False):
+            if row is None or (own := self._facts_of(number)) is None:
+                continue
+            other = _facts_in(row)
+            with suppress(OSError, WalDamaged):
+                # An equal term proves nothing, so a compacted entry counts as a conflict.
+                if entry_mark(self._data.wal.group(number), other.last.entry) == other.last:
+                    continue
+            losers = [other.replica]
+            if other.last.term > own.last.term:
+                voters = self._groups[number].group.members.current.voters
+                losers = [each for each in voters if each.node not in absent]
+                self._named_diverged.add(number)
+            for each in losers:
+                self._handler.calls.tell_all(DIVERGED, (number, *each))
 
     def _needs_leader(self, number: int) -> bool:
         """Whether a partition has no leader, although the nodes of all its voters are connected."""
@@ -157,11 +178,9 @@ class RollbackRecovery:
         return None
 
     def _answered(self, node: NodeId, rows: Parts) -> None:
-        for found, row in zip(self._found.values(), cast("Any", rows), strict=False):
+        for found, row in zip(self._found.values(), rows, strict=False):
             if row is not None:
-                replica, term, is_leader, committed, last, stamp_ms, *_ = row
-                ends = EntryMark(*committed), EntryMark(*last)
-                found.append(ReplicaFacts(ReplicaId(*replica), term, is_leader, *ends, stamp_ms))
+                found.append(_facts_in(row))
         self._unanswered.remove(node)
         if not self._unanswered:
             for number, others in self._found.items():

@@ -176,10 +176,45 @@ async def test_a_key_stays_revoked_although_the_second_history_has_more_changes(
     assert not load_keys(tmp_path / "new").keys
 
 
+async def return_to_a_copy(nodes, witness):
+    """Stops all nodes once `witness` knows node 1's last write, and puts that node's copy back."""
+    first, marks = nodes.running[1], nodes.running[witness]._data.marks
+    batch = first._data.marks.batch
+    await until(lambda: marks.peers[first._marks._own.incarnation].last >= batch)
+    await stop_without_hand_over(nodes)
+    place_copies(nodes, nodes, 1)
+
+
+async def all_led(nodes):
+    await until(lambda: all(each.group.leader for each in nodes.running[1]._parts.groups.values()))
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("short_wait")
+async def test_a_bypassed_node_keeps_the_replicas_that_lack_nothing(tmp_path):
+    async with nodes_here(tmp_path) as nodes:
+        await write(nodes, 6)
+        await plan_reached(nodes)
+        await nodes.stop(2)
+        await write(nodes, 6)
+        await all_led(nodes)
+        await all_level(nodes)
+        shutil.copytree(nodes.data_dir(1), copy_of(nodes, 1))
+        await write(nodes, 1, tag="first")
+        await return_to_a_copy(nodes, 3)
+        await nodes.start(1, 2)
+        await all_led(nodes)
+        await nodes.start(3)
+        await recovered(nodes)
+        await doctor_says(nodes, "node-3/diverged-1")
+        aside = list(nodes.data_dir(3).glob("diverged-*/state/*"))
+        assert 0 < len(aside) < len(nodes.running[3]._parts.groups)
+
+
 @pytest.mark.nightly
 @pytest.mark.usefixtures("short_wait")
 @pytest.mark.parametrize("writes", [6, 1000])
-@pytest.mark.parametrize("elections", [0, 1, 2])
+@pytest.mark.parametrize("elections", [0, 1, 5])
 async def test_an_old_copy_and_a_lagging_node_drop_no_write_silently(tmp_path, elections, writes):
     async with nodes_here(tmp_path) as nodes:
         await write(nodes, 6)
@@ -194,21 +229,27 @@ async def test_an_old_copy_and_a_lagging_node_drop_no_write_silently(tmp_path, e
             await nodes.start(1, 3)
             await write(nodes, 6)
         await write(nodes, 6, tag="first")
-        first, third = nodes.running[1], nodes.running[3]._data.marks
-        batch = first._data.marks.batch
-        await until(lambda: third.peers[first._marks._own.incarnation].last >= batch)
-        await stop_without_hand_over(nodes)
-        place_copies(nodes, nodes, 1)
+        await return_to_a_copy(nodes, 3)
         await nodes.start(1, 2)
         await write(nodes, writes, tag="second")
         await nodes.start(3)
         await recovered(nodes)
-        await check_written(nodes, 6, tag="second")
-        await doctor_says(nodes, "node-3/diverged-1")
-    new, aside = tmp_path / "new/node-1", list(nodes.data_dir(3).glob("diverged-*"))
-    await asyncio.to_thread(flo, "restore", "--salvage", *aside, "--data-dir", new)
-    async with nodes_here(new.parent, founders=1) as nodes:
-        await check_written(nodes, 6, tag="first")
+        await doctor_says(nodes, "/diverged-1")
+        found = await keys_of(nodes)
+    if elections != 1:  # Then either side may have the higher term.
+        assert {f"{'first' if elections else 'second'}-{at}" for at in range(6)} <= found
+    for node in (2, 3):
+        if aside := list(nodes.data_dir(node).glob("diverged-*")):
+            new = tmp_path / f"saved-{node}/node-1"
+            await asyncio.to_thread(flo, "restore", "--salvage", *aside, "--data-dir", new)
+            async with nodes_here(new.parent, founders=1) as saved:
+                found |= await keys_of(saved)
+    assert {f"{tag}-{at}" for tag in ("first", "second") for at in range(6)} <= found
+
+
+async def keys_of(nodes):
+    async with FloClient(nodes.endpoints) as client:
+        return {key async for key in client.kv.keys("")}
 
 
 async def stop_without_hand_over(nodes):
