@@ -252,8 +252,11 @@ class Compaction:
             if log.needed_sequence > self._wal.oldest_sequence:
                 continue  # Its move would release nothing.
             # Half a copy frees nothing.
-            fits = free is None or log.is_moving or log.nbytes <= max(free, log.move_bytes_max)
-            if fits and self._move_stopped(self._partitions[log.group_id]):
+            fits = free is None or log.nbytes <= max(free, log.move_bytes_max)
+            partition = self._partitions[log.group_id]
+            if free is not None and partition.throttle.is_on:
+                fits = log.nbytes <= free // 4  # A pinned state needs the rest.
+            if (fits or log.is_moving) and self._move_stopped(partition):
                 self._jobs.next_check_at = 0.0
                 moved += log.nbytes
                 if moved >= log.move_bytes_max:
