@@ -5,7 +5,7 @@ The methods return coroutines, so that an operation gets its id where it is call
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from datetime import UTC, datetime
-from functools import partial, wraps
+from functools import partial
 from inspect import isawaitable, iscoroutine
 from itertools import islice
 from math import ceil
@@ -49,7 +49,8 @@ class Context:
     stored results. Durations are seconds, a `timedelta`, or text such as "5m".
 
     An operation that is never awaited does not execute. Unless it was closed, the worker logs that,
-    and the completed run has a `warning` in its history.
+    and the completed run has a `warning` in its history. For `start`, `send`, `emit` and `publish`,
+    only Python warns.
 
     Example:
         async def welcome(ctx: Context) -> None:
@@ -161,7 +162,7 @@ class Context:
             old.compare_arguments if compare_arguments is None else bool(compare_arguments),
             old.undo if undo is None else self._compensation(undo, (), {}, _UNDO_MISTAKE),
         )
-        return _RunContext(self._replay, rules)
+        return Context(self._replay, rules)
 
     @overload
     def step(
@@ -875,23 +876,6 @@ class Context:
         if unsent.verify is not None:
             steps.admit(self._replay, place, unsent.verify)
         return steps.remember(self._replay, place, unsent.receipt.encode(), unsent).decode()
-
-
-def _expecting_await(method: Callable[..., _Later[Any]]) -> Any:
-    @wraps(method)
-    def call(self: Context, /, *args: object, **keywords: object) -> _Later[Any]:
-        return self._replay.expect_await(method.__name__.encode(), method(self, *args, **keywords))
-
-    return call
-
-
-class _RunContext(Context):
-    """Notices calls of the `async def` methods, which stay such in `Context` for mocks of it."""
-
-    start = _expecting_await(Context.start)
-    send = _expecting_await(Context.send)
-    emit = _expecting_await(Context.emit)
-    publish = _expecting_await(Context.publish)
 
 
 def _function_in(code: object) -> Function[Any, Any] | None:

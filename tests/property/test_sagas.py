@@ -613,7 +613,7 @@ async def test_a_forgotten_await_is_noted(app, bank, is_closed):
     @app.function
     async def order(ctx: Context) -> None:
         undone = ctx.options(undo=bank.refund_key)
-        for each in ctx.step(bank.charge, "a"), undone.call("f"), ctx.sleep(1), ctx.emit("paid"):
+        for each in ctx.step(bank.charge, "a"), undone.call("f"), ctx.sleep(1), ctx.receive("paid"):
             if is_closed:
                 each.close()
         await asyncio.gather(ctx.sleep(5), ctx.step(bank.charge, "b"))

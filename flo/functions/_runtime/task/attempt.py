@@ -59,7 +59,7 @@ from flo.functions._store.step_ids import ROLLBACK
 from flo.functions._store.value_limits import has_standard_limits
 from flo.functions._store.values import describe, text_of
 from flo.functions.app import Function
-from flo.functions.context import _RunContext
+from flo.functions.context import Context
 from flo.functions.secret_types import Secrets
 from flo.wire.messages.engine_terms import WORKFLOW
 from flo.wire.messages.run import FunctionList, RunGet, RunHistoryEntry, Step, Task
@@ -514,7 +514,7 @@ class FunctionRunAttempt:
             ms = settings.task_ms
             return limited(begun, ms, self.timeouts.expired) if ms else begun
         backoff_ms = settings.backoff_first_ms, settings.backoff_max_ms
-        context = _RunContext(replay, StepOptions(settings.attempts, backoff_ms))
+        context = Context(replay, StepOptions(settings.attempts, backoff_ms))
         if function._is_async:
             return cast(Awaitable[object], code(context, *arguments))
         return blocking.in_thread(replay, partial(code, blocking.Context(context), *arguments))
