@@ -40,6 +40,7 @@ class Recording:
         program = runpy.run_path(f"releases/{release}/write.py")
         self.write, self.end = program["write"], program["end"]
         self.change = program.get("change")
+        self.return_from_copies = program.get("return_from_copies")
         self.cluster = cluster
         self._digests: dict[int, dict[int, str]] = {n: {} for n in range(cluster.partitions)}
 
@@ -124,6 +125,8 @@ async def three(release: str) -> None:
             told = await recording.write(client)
             await _compact(client, cluster)
             await _take_back(cluster, client)
+            if recording.return_from_copies:  # Since 0.19.0.
+                await recording.return_from_copies(cluster)
             recording.note_digests(1, 2, 3)
             cluster.stop(3)
             told["open"] = await recording.end(client)

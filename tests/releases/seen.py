@@ -59,6 +59,8 @@ async def seen(
             found[f"{space} database"] = [each async for each in client.export(space)]
     if "limits" in namespaces:  # Since 0.18.0.
         found |= await _of_level_20(client)
+    if "once" in namespaces:  # Since 0.19.0.
+        found |= await _of_level_21(client)
     for space, stream, group in groups:
         place = f"{space} group {stream} {group}"
         found[place] = await _group(client.with_namespace(space), stream, group)
@@ -96,6 +98,20 @@ async def _of_level_20(client: FloClient) -> dict[str, object]:
         found[f"{space} database"] = [_shortened(each) async for each in client.export(space)]
     found["patterns export"] = [each async for each in client.export("patterns")]
     found["patterns schedules"] = plain(await client.with_namespace("patterns").schedules.list())
+    return found
+
+
+async def _of_level_21(client: FloClient) -> dict[str, object]:
+    found: dict[str, object] = {}
+    for space in ("once", "once-last", "once-imported"):
+        runs = client.with_namespace(space).runs
+        found[f"{space} export"] = exported = [each async for each in client.export(space)]
+        for name in ("undone", "unfinished", "continued", "retrying", "retried", "forced"):
+            found[f"{space} list {name}"] = plain(await runs.list(name))
+        for it in exported:
+            if "run" in it and it["function"] == "publishing":  # It is kept for a day.
+                chunks = runs.get(it["run"]).output()
+                found[f"{space} output"] = [plain(each) async for each in chunks]
     return found
 
 

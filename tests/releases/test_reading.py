@@ -22,7 +22,7 @@ async def test_a_client_reads_what_was_there_and_goes_on_with_it(kept: Kept) -> 
         if has_failures:
             await check_settled(client.with_namespace("failures"))
         clock.now_ms += 2 * HOUR_MS
-        await check_two_hours_later(client)
+        await check_two_hours_later(client, is_excused="once" in kept.told["namespaces"])
         if has_failures:
             await check_failures_two_hours_later(client.with_namespace("failures"))
 
@@ -50,16 +50,17 @@ async def check_outcomes(client: FloClient, told: dict) -> None:
     assert await client.queue.enqueue("work", b"once more", monday) == told["monday"]
 
 
-async def check_two_hours_later(client: FloClient) -> None:
+async def check_two_hours_later(client: FloClient, *, is_excused: bool) -> None:
     """Whatever waited for its time: keys, delays and leases."""
     assert await client.kv.get("hour") is None
     assert await client.kv.get("{order:7}timed") is None
     assert await client.kv.exists("day")
     assert await client.kv.exists("kept")
 
-    # The leased message was delivered twice, as often as this queue allows.
+    # The leased message was delivered twice, as often as this queue allows. From level 21 on, the
+    # freeze during its lease excuses the second delivery.
     work = await client.queue.info("work")
-    assert (work.delayed, work.leased, work.dead) == (0, 0, 2)
+    assert (work.delayed, work.leased, work.dead) == (0, 0, 1 if is_excused else 2)
     payloads = [message.payload for message in (await client.queue.peek("work", 10)).messages]
     assert b"in an hour" in payloads
 

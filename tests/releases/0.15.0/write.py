@@ -13,8 +13,10 @@ change = _BEFORE["change"]
 
 
 async def write(client: FloClient) -> dict:
+    # In this order: from level 21 on, a lease that ends soon after a freeze makes no dead letter.
+    told = await _BEFORE["write"](client)
     await _freeze_for_a_moment(client)
-    return await _BEFORE["write"](client)
+    return told
 
 
 async def end(client: FloClient) -> object:
