@@ -55,11 +55,12 @@ async def test_state_whose_file_was_cut_short_ends_the_node_once(tmp_path: Path)
     with LocalCluster(1, 1, parent_dir=tmp_path, keep=True) as cluster:
         state = cluster.directory / "node-1" / "state" / "0000" / "data.mdb"
         async with FloClient(cluster.endpoints) as client:
+            # Less than a sliced flush, whose rows stay in memory after the file has grown.
             for number in range(10):
-                await client.kv.put(f"key-{number}", bytes(20_000))
+                await client.kv.put(f"key-{number}", bytes(10_000))
 
             async def stored() -> bool:
-                return state.stat().st_size > 200_000
+                return state.stat().st_size > 100_000
 
             await eventually("the state is stored", stored)
             # The node may read the file by itself, and end before a new client could connect.
