@@ -229,7 +229,8 @@ async def test_mistakes_are_refused_and_repetitions_change_nothing(tmp_path):
         await nodes.remove_key("a")
         await nodes.remove_key("a")
         assert "was removed" in (await nodes.ask(creation(b"a", key))).message
-        assert nodes.gate().table == (3, True, ())
+        table = nodes.gate().table
+        assert (table.version, table.is_closed, table.keys, len(table.revoked)) == (3, True, (), 1)
 
 
 @interpreted_only("it replaces a constant")

@@ -124,7 +124,9 @@ class KeyRun(Run):
         if not all(CONTROL in node.partitions for node in nodes):
             return False
         is_level = self._is_settled(CONTROL, self.world.node_ids)
-        return is_level and len({node.router.admission.gate.table for node in nodes}) == 1
+        # Each node remembers only the removals that it has seen.
+        tables = {node.router.admission.gate.table._replace(revoked=()) for node in nodes}
+        return is_level and len(tables) == 1
 
     def _judge(self):
         super()._judge()
