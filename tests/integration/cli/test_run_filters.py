@@ -96,7 +96,8 @@ def test_blocked_runs_are_selected_among_the_delayed(live, live_cluster, client,
     assert keys(*blocked, "--state", "delayed") == keys("--state", "delayed") == "0123456"
     assert (keys(*blocked, "--key", "1"), keys(*blocked, "--key", "2")) == ("1", "")
     url = f"http://{live_cluster.endpoints.split(',')[0]}/v1/runs"
-    page = httpx.get(url, params={"namespace": live.namespace, "state": "blocked"}, trust_env=False)
+    query = {"namespace": live.namespace, "state": "blocked"}
+    page = httpx.get(url, params=query, trust_env=False, timeout=60)
     assert sorted(each["key"] for each in page.json()["runs"]) == ["1", "3", "5"]
     assert [live("run", verb, *blocked).exit_code for verb in ("retry", "delete")] == [2, 2]
     monkeypatch.setattr(bulk, "PAGE_RUNS", 1)
