@@ -263,7 +263,13 @@ async def test_upgrade_awaited(tmp_path: Path) -> None:
         await nodes.ready()
 
 
+@pytest.fixture
+def frequent_disk_checks(monkeypatch):
+    monkeypatch.setattr("cluster.monitor.disk.EVERY_S", 1.0)
+
+
 @pytest.mark.nightly
+@pytest.mark.usefixtures("frequent_disk_checks")
 async def test_rolled_back(three: Watched) -> None:
     record_rollback(three.data_dir(1), 0, "partition 0 continues")
     async with three.finding("rolled_back", "rolled-back.txt on node 1"):

@@ -169,7 +169,8 @@ async def test_a_refused_backlog_is_read_slowly_and_blocks_nothing(client, kind)
         await work.add(str(item))
     began = monotonic()
     async with in_background(work.serve()):
-        await until(lambda: len(seen) == 40, timeout_s=30)
+        # Begun runs go first, so the last ones begin once the delay has grown to 2 s: after 20 s.
+        await until(lambda: len(seen) == 40)
         assert seen.total() <= 10 * (1 + (monotonic() - began) / SLOT_PAUSE_S)
         assert not await work.dead()
 
