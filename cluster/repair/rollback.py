@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 from contextlib import suppress
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from cluster.levels import ROLLBACKS, encode_level, release_of
@@ -42,6 +43,7 @@ _ASK_EVERY_S: Final = 0.5
 _ANSWER_S: Final = 5.0
 _NOTIFY_S: Final = 2.0
 """Running nodes dial at least once a second, and act within `_ASK_EVERY_S`."""
+_BYPASSED_ANSWER_S: Final = 60.0
 _TERMS_APART: Final = 1_000_000
 """The lost part of the history has had fewer elections."""
 
@@ -88,6 +90,8 @@ class RollbackRecovery:
         self._ask_at = 0.0
         self._notify_until = 0.0
         self._bypassed: tuple[int, ...] = ()
+        self._comparing: set[NodeId] = set()
+        self._compared_at: dict[NodeId, float] = {}
         self._leaderless: set[int] = set()
         self._unanswered: set[NodeId] = set()
         self._found: dict[int, list[ReplicaFacts]] = {}
@@ -130,21 +134,35 @@ class RollbackRecovery:
                     f" cluster may lack acknowledged writes of the absent nodes {sorted(nodes)}"
                 )
         # Below that level no recovery election could follow.
-        if self._data.directory.level < ROLLBACKS or not self._bypassed or now > self._notify_until:
+        if self._data.directory.level < ROLLBACKS or not self._bypassed:
             return False
-        compare = partial(self._compare, nodes)
-        for node in sorted(nodes):
-            self._handler.calls.call(node, LOG_ENDS, self._bypassed, _ANSWER_S, compare)
+        if now > self._notify_until:
+            return bool(self._comparing)
+        for node in sorted(nodes - self._comparing):
+            # Asks again, since a replica that is still starting reports nothing.
+            if now >= self._compared_at.get(node, -inf) + _ASK_EVERY_S and self._handler.calls.call(
+                node,
+                LOG_ENDS,
+                self._bypassed,
+                _BYPASSED_ANSWER_S,
+                partial(self._compare, node, nodes),
+            ):
+                self._comparing.add(node)
         return True
 
-    def _compare(self, absent: set[NodeId], rows: Parts) -> None:
+    def _compare(self, node: NodeId, absent: set[NodeId], rows: Parts) -> None:
         """Of two histories, the one with the higher term continues, and else the present one."""
+        now = self._devices.clock.monotonic()
+        if node not in self._compared_at:
+            self._notify_until = now + _NOTIFY_S
+        self._compared_at[node] = now
+        self._comparing.remove(node)
         for number, row in zip(self._bypassed, rows, strict=False):
             if row is None or (own := self._facts_of(number)) is None:
                 continue
             other = _facts_in(row)
             with suppress(OSError, WalDamaged):
-                # An equal term proves nothing, so a compacted entry counts as a conflict.
+                # An equal term proves nothing, so a compacted or unreadable entry is a conflict.
                 if entry_mark(self._data.wal.group(number), other.last.entry) == other.last:
                     continue
             losers = [other.replica]

@@ -9,6 +9,7 @@ import pytest
 from cluster.assembly.data import OpenNodeStorage
 from cluster.control.key_file import load_keys, store_keys
 from cluster.repair import rollback_files
+from cluster.repair.rollback import RollbackRecovery
 from flo import FloClient, FloError
 from tests.backup.restore_kit import flo
 from tests.integration.kit import eventually
@@ -191,7 +192,13 @@ async def all_led(nodes):
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("short_wait")
-async def test_a_bypassed_node_keeps_the_replicas_that_lack_nothing(tmp_path):
+@pytest.mark.parametrize("delay_s", [0, 4])
+async def test_a_bypassed_node_keeps_the_replicas_that_lack_nothing(tmp_path, monkeypatch, delay_s):
+    def answer_late(self, numbers, answer, serve=RollbackRecovery._answer):
+        serve(
+            self, numbers, lambda rows: asyncio.get_running_loop().call_later(delay_s, answer, rows)
+        )
+
     async with nodes_here(tmp_path) as nodes:
         await write(nodes, 6)
         await plan_reached(nodes)
@@ -204,7 +211,9 @@ async def test_a_bypassed_node_keeps_the_replicas_that_lack_nothing(tmp_path):
         await return_to_a_copy(nodes, 3)
         await nodes.start(1, 2)
         await all_led(nodes)
-        await nodes.start(3)
+        with monkeypatch.context() as patch:
+            patch.setattr(RollbackRecovery, "_answer", answer_late)
+            await nodes.start(3)
         await recovered(nodes)
         await doctor_says(nodes, "node-3/diverged-1")
         aside = list(nodes.data_dir(3).glob("diverged-*/state/*"))
