@@ -5,8 +5,8 @@ import re
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from functools import partial
-from inspect import isasyncgen, isawaitable, iscoroutinefunction, isgenerator
-from traceback import clear_frames
+from inspect import CO_COROUTINE, isasyncgen, isawaitable, iscoroutinefunction, isgenerator
+from traceback import clear_frames, walk_tb
 from typing import cast
 
 from flo._util.thread_pool import ThreadPool, ThreadPoolJob
@@ -61,7 +61,7 @@ class HandlerCaller:
             self._stop()
             raise RuntimeError("the handler has ended the program") from error
         except (RuntimeError, WrongLoopError) as error:
-            if not _needs_loop(self._handler, error):
+            if not _needs_loop(error):
                 raise
             # Frees the coroutine that got no task, or a collection could blame another handler.
             clear_frames((error.__context__ or error).__traceback__)
@@ -84,15 +84,16 @@ async def _awaited(work: Awaitable[object]) -> None:
     await work
 
 
-def _needs_loop(code: object, error: Exception) -> bool:
+def _needs_loop(error: Exception) -> bool:
     """Also if it has fallen back to a new loop, where the program's client does not work."""
     if not isinstance(error, WrongLoopError):
         return bool(_NEEDS_LOOP.search(str(error)))
-    return bool(_NEEDS_LOOP.search(str(error.__context__)) or _names_in(code) & _MAKE_FUTURES)
-
-
-def _names_in(code: object) -> set[str]:
-    return set(getattr(getattr(code, "__code__", None), "co_names", ()))
+    return bool(_NEEDS_LOOP.search(str(error.__context__))) or any(
+        _MAKE_FUTURES.intersection(frame.f_code.co_names)
+        for frame, _ in walk_tb(error.__traceback__)
+        if not frame.f_code.co_flags & CO_COROUTINE
+        and not frame.f_globals.get("__name__", "").startswith(("asyncio.", "flo."))
+    )
 
 
 def _is_async(code: object) -> bool:
@@ -101,7 +102,7 @@ def _is_async(code: object) -> bool:
         return True
     if _AWAITABLE.match(str(getattr(code, "__annotations__", {}).get("return"))):
         return True
-    names = _names_in(code)
+    names = set(getattr(getattr(code, "__code__", None), "co_names", ()))
     if names >= {"asyncio", "run"} or names & {"run_until_complete", "async_to_sync"}:
         return False
     if "asyncio" in names and names & _MAKE_FUTURES:

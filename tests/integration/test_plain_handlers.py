@@ -158,6 +158,10 @@ def in_found_loop(code):
     return handle
 
 
+def in_helper(wrap):
+    return lambda code: lambda ctx: wrap(code)(ctx)
+
+
 def in_any_loop(code):
     def handle(ctx):
         try:
@@ -171,7 +175,7 @@ def in_any_loop(code):
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("is_direct", [False, True])
 @pytest.mark.parametrize(
-    "wrap", [in_any_loop, in_found_loop, lambda code: lambda ctx: in_any_loop(code)(ctx)]
+    "wrap", [in_any_loop, in_found_loop, in_helper(in_any_loop), in_helper(in_found_loop)]
 )
 async def test_a_handler_may_fall_back_from_a_task_to_a_new_loop(
     flo_cluster, flo_namespace, wrap, is_direct
