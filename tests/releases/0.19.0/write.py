@@ -133,7 +133,7 @@ async def _excused_leases(client: FloClient, runs: _Runs) -> None:
     await client.stream.group_read(*_GROUP, "first")
     await runs.touch(task, ms=_LEASE_MS)
     await set_frozen(client, is_on=True)
-    await asyncio.sleep(1)  # A task's renewal counts as later by the delay of its timer.
+    await asyncio.sleep(1)  # Leaves the holders less than a whole lease to renew.
     await set_frozen(client, is_on=False)
     assert (await runs.take()).failures == 0
     await client.stream.group_configure(*_GROUP, ack_timeout="1h")

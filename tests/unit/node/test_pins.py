@@ -155,3 +155,20 @@ def test_the_pinned_partition_slows_down_before_its_entries_reach_their_limit():
         node.pins.tick(1 << 40, MIB)
     assert node.partition.is_copied
     assert MIB // 4 < node.cluster.nodes[1].wal.group(0).nbytes < MIB
+
+
+@pytest.mark.parametrize(("free_times", "is_moved"), [(3, False), (5, True)])
+def test_moving_a_pinned_log_takes_at_most_a_quarter_of_the_free_space(free_times, is_moved):
+    keeper = Keeper()
+    keeper.has_checkpoints = keeper.has_peers = True
+    keeper.write(8 << 10, 1)
+    compaction, log = keeper.compaction, keeper.node.wal.group(1)
+    partition = keeper.node.partitions[1]
+    pin = compaction.pins.pin(partition, partition.replica.applied_index)
+    keeper.write(16 << 10, 1)
+    keeper.write(3 * BOUND, 0)
+    compaction.pins.marks = _marks(100 * MIB)
+    compaction._free_bytes = lambda: free_times * log.nbytes
+    keeper.tick(3)
+    assert pin.is_open
+    assert (log.base_index <= pin.index) == is_moved
