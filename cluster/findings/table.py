@@ -258,7 +258,8 @@ TABLE: tuple[FindingRule, ...] = (
         "advisory",
         "the cluster has continued from older copies of its data, so writes may be lost",
         rolled_back,
-        "check the latest writes and revoked API keys, then delete the named files",
+        "check the latest writes, revoked API keys and whether keys are required, then delete the"
+        " named files",
         is_lasting=True,
     ),
     FindingRule(

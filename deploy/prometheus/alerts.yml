@@ -199,7 +199,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: the cluster has continued from older copies of its data, so writes may be lost"
-          description: "Run `flo doctor`. To do: check the latest writes and revoked API keys, then delete the named files."
+          description: "Run `flo doctor`. To do: check the latest writes, revoked API keys and whether keys are required, then delete the named files."
       - alert: FloPartitionOverloaded
         expr: max by (job, code) (flo_findings{code="partition_overloaded"}) > 0
         for: 5m
