@@ -92,6 +92,7 @@ class RollbackRecovery:
         self._bypassed: tuple[int, ...] = ()
         self._comparing: set[NodeId] = set()
         self._compared_at: dict[NodeId, float] = {}
+        self._conflicts: set[tuple[NodeId, int]] = set()
         self._leaderless: set[int] = set()
         self._unanswered: set[NodeId] = set()
         self._found: dict[int, list[ReplicaFacts]] = {}
@@ -165,6 +166,9 @@ class RollbackRecovery:
                 # An equal term proves nothing, so a compacted or unreadable entry is a conflict.
                 if entry_mark(self._data.wal.group(number), other.last.entry) == other.last:
                     continue
+            if (node, number) not in self._conflicts:
+                self._conflicts.add((node, number))
+                self._notify_until = now + _NOTIFY_S
             losers = [other.replica]
             if other.last.term > own.last.term:
                 voters = self._groups[number].group.members.current.voters
