@@ -12,6 +12,8 @@ from tests.docs.pages import Block, blocks
 
 PROMPT = "$ "
 TIMEOUT_S = 60
+PROGRESS = re.compile(r"^flo: [a-z ]+ [\d,]+ .* \.\.\.\n", re.MULTILINE)
+"""A command prints such a line every 10 s, so pages leave it out."""
 
 # What cannot be run here. Each row: the page or None for any, what the command is, and where else
 # it is tested.
@@ -105,7 +107,7 @@ def run_command(command: Command, site: Site, alike: Callable[[str, str], bool] 
         timeout=TIMEOUT_S,
         check=False,
     )
-    printed = site.translate_back(done.stdout)
+    printed = site.translate_back(PROGRESS.sub("", done.stdout))
     where = f"{command.place}:{command.line}: {command.text}"
     if command.expected:
         assert alike(command.expected, printed), f"{where}\nprints:\n{printed}"

@@ -3,6 +3,7 @@
 import importlib.util
 import json
 from contextlib import chdir
+from dataclasses import replace
 from itertools import takewhile
 from pathlib import Path
 from typing import cast
@@ -44,7 +45,9 @@ def test_what_was_documented_still_works(written_for, kind, place, digests, requ
     path = root / place
     if kind == "console":
         for command in old_commands(path, root):
-            run_command(command, fixture("new_site"), alike_or_grown)
+            # Old transcripts expect this message to be still delayed many commands later.
+            text = command.text.replace("mail - --delay 60000", "mail - --delay 3600000")
+            run_command(replace(command, text=text), fixture("new_site"), alike_or_grown)
     elif kind == "example":
         done = PRESENT.python("-W", "error", str(path), fixture("cluster").endpoints)
         assert (done.returncode, done.stdout, done.stderr) == (0, prints(path), "")
