@@ -22,7 +22,9 @@ EXCESSES = {
     "local function f() pcall(f) f() end f()": TOO_LONG,
     "return ('a'):rep(200):find('.-.-.-.-b')": TOO_LONG,
     "local t = {} t[1] = t return t": TOO_LONG,
-    "for i = 1, 99 do redis.pcall('set', i, ('x'):rep(2 ^ 19)) end": b"ERR script too large",
+    "local x = ('x'):rep(2 ^ 19) for i = 1, 99 do redis.pcall('set', i, x) end": (
+        b"ERR script too large"
+    ),
     "redis.pcall('zrandmember', 'z', -2000001)": b"ERR too many elements",
 }
 
