@@ -192,13 +192,7 @@ async def all_led(nodes):
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("short_wait")
-@pytest.mark.parametrize("delay_s", [0, 4])
-async def test_a_bypassed_node_keeps_the_replicas_that_lack_nothing(tmp_path, monkeypatch, delay_s):
-    def answer_late(self, numbers, answer, serve=RollbackRecovery._answer):
-        serve(
-            self, numbers, lambda rows: asyncio.get_running_loop().call_later(delay_s, answer, rows)
-        )
-
+async def test_a_bypassed_node_keeps_the_replicas_that_lack_nothing(tmp_path):
     async with nodes_here(tmp_path) as nodes:
         await write(nodes, 6)
         await plan_reached(nodes)
@@ -211,9 +205,7 @@ async def test_a_bypassed_node_keeps_the_replicas_that_lack_nothing(tmp_path, mo
         await return_to_a_copy(nodes, 3)
         await nodes.start(1, 2)
         await all_led(nodes)
-        with monkeypatch.context() as patch:
-            patch.setattr(RollbackRecovery, "_answer", answer_late)
-            await nodes.start(3)
+        await nodes.start(3)
         await recovered(nodes)
         await doctor_says(nodes, "node-3/diverged-1")
         aside = list(nodes.data_dir(3).glob("diverged-*/state/*"))
@@ -223,8 +215,14 @@ async def test_a_bypassed_node_keeps_the_replicas_that_lack_nothing(tmp_path, mo
 @pytest.mark.nightly
 @pytest.mark.usefixtures("short_wait")
 @pytest.mark.parametrize("writes", [6, 1000])
-@pytest.mark.parametrize("elections", [0, 1, 5])
-async def test_an_old_copy_and_a_lagging_node_drop_no_write_silently(tmp_path, elections, writes):
+@pytest.mark.parametrize(("elections", "delay_s"), [(0, 0), (1, 0), (5, 0), (0, 6)])
+async def test_an_old_copy_and_a_lagging_node_drop_no_write_silently(
+    tmp_path, monkeypatch, elections, delay_s, writes
+):
+    def answer_late(self, numbers, answer, serve=RollbackRecovery._answer):
+        loop = asyncio.get_running_loop()
+        serve(self, numbers, lambda rows: loop.call_later(delay_s, answer, rows))
+
     async with nodes_here(tmp_path) as nodes:
         await write(nodes, 6)
         await plan_reached(nodes)
@@ -241,7 +239,9 @@ async def test_an_old_copy_and_a_lagging_node_drop_no_write_silently(tmp_path, e
         await return_to_a_copy(nodes, 3)
         await nodes.start(1, 2)
         await write(nodes, writes, tag="second")
-        await nodes.start(3)
+        with monkeypatch.context() as patch:
+            patch.setattr(RollbackRecovery, "_answer", answer_late)
+            await nodes.start(3)
         await recovered(nodes)
         await doctor_says(nodes, "/diverged-1")
         found = await keys_of(nodes)
