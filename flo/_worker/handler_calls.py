@@ -5,8 +5,8 @@ import re
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from functools import partial
-from inspect import CO_COROUTINE, isasyncgen, isawaitable, iscoroutinefunction, isgenerator
-from traceback import clear_frames, walk_tb
+from inspect import isasyncgen, isawaitable, iscoroutinefunction, isgenerator
+from traceback import clear_frames
 from typing import cast
 
 from flo._util.thread_pool import ThreadPool, ThreadPoolJob
@@ -61,14 +61,24 @@ class HandlerCaller:
             self._stop()
             raise RuntimeError("the handler has ended the program") from error
         except (RuntimeError, WrongLoopError) as error:
-            if not _needs_loop(error):
+            if _NEEDS_LOOP.search(str(error)):
+                self._is_async = True
+            elif not isinstance(error, WrongLoopError):
                 raise
             # Frees the coroutine that got no task, or a collection could blame another handler.
             clear_frames((error.__context__ or error).__traceback__)
-            self._is_async, context.__class__ = True, kind
+            context.__class__ = kind
             if "outbox" in vars(context):  # A second call would double its writes.
                 raise
-            if not isawaitable(result := variables.run(self._handler, context)):
+            try:
+                result = variables.run(self._handler, context)
+            except RuntimeError as second:
+                if self._is_async:
+                    raise
+                clear_frames(second.__traceback__)
+                # It always starts a loop of its own. The first error names the remedy.
+                raise error from None
+            if not isawaitable(result):
                 raise NotAsyncError from error
         finally:
             if not ended.done():
@@ -82,18 +92,6 @@ class HandlerCaller:
 
 async def _awaited(work: Awaitable[object]) -> None:
     await work
-
-
-def _needs_loop(error: Exception) -> bool:
-    """Also if it has fallen back to a new loop, where the program's client does not work."""
-    if not isinstance(error, WrongLoopError):
-        return bool(_NEEDS_LOOP.search(str(error)))
-    return bool(_NEEDS_LOOP.search(str(error.__context__))) or any(
-        _MAKE_FUTURES.intersection(frame.f_code.co_names)
-        for frame, _ in walk_tb(error.__traceback__)
-        if not frame.f_code.co_flags & CO_COROUTINE
-        and not frame.f_globals.get("__name__", "").startswith(("asyncio.", "flo."))
-    )
 
 
 def _is_async(code: object) -> bool:

@@ -158,6 +158,15 @@ def in_found_loop(code):
     return handle
 
 
+def running_loop():
+    with suppress(RuntimeError):
+        return asyncio.get_running_loop()
+
+
+def in_tested_loop(code):
+    return lambda ctx: code(ctx) if running_loop() else asyncio.run(code(ctx))
+
+
 def in_helper(wrap):
     return lambda code: lambda ctx: wrap(code)(ctx)
 
@@ -175,7 +184,8 @@ def in_any_loop(code):
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("is_direct", [False, True])
 @pytest.mark.parametrize(
-    "wrap", [in_any_loop, in_found_loop, in_helper(in_any_loop), in_helper(in_found_loop)]
+    "wrap",
+    [in_any_loop, in_found_loop, in_tested_loop, in_helper(in_any_loop), in_helper(in_found_loop)],
 )
 async def test_a_handler_may_fall_back_from_a_task_to_a_new_loop(
     flo_cluster, flo_namespace, wrap, is_direct
@@ -195,6 +205,28 @@ async def test_a_handler_may_fall_back_from_a_task_to_a_new_loop(
         await running
         assert [each.json() for each in done.messages] == [1]
         assert not (await client.queue.dequeue("done")).messages
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+async def test_using_the_client_in_a_new_loop_fails_only_that_message(
+    flo_cluster, flo_namespace, caplog
+):
+    threads = []
+
+    def handle(ctx):
+        if ctx.attempt == 1:
+            asyncio.run(client.kv.incr("n"))
+        threads.append(threading.current_thread())
+        worker.stop()
+
+    async with FloClient(flo_cluster.endpoints, namespace=flo_namespace) as client:
+        await client.queue.configure("q", backoff="1ms")
+        await client.queue.enqueue("q", 1)
+        worker = client.new_queue_worker(queue="q", handler=handle)
+        await asyncio.wait_for(worker.run(), WAIT_S)
+    assert [each is threading.current_thread() for each in threads] == [False]
+    assert "create a client for this thread" in caplog.text
+    assert "cannot be called from a running event loop" not in caplog.text
 
 
 def test_the_master_of_uwsgi_warns_of_a_loop_and_pauses_after_it(client, monkeypatch, caplog):
