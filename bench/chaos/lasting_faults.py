@@ -68,7 +68,7 @@ class SustainedFault:
             phases.append(probes.measure(phase))
             await clients.pop(self.victim).close()
             await self._add(cluster, KillNodes([self.victim]))
-            async with probing(cluster, clients, origin) as probes:
+            async with probing(cluster, clients, origin, was_cut=self.victim in self.cut) as probes:
                 phase = self._phase(probes.began_s, killed=self.victim, may_hand_over=not is_placed)
                 await probes.run_for(phase.bound_s + _BEYOND_BOUND_S)
             phases.append(probes.measure(phase))

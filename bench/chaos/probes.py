@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from itertools import product
 
+from bench.chaos.catch_ups import CatchUpMeter
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.disk_faults import key_in_each_partition
 from bench.chaos.histories.liveness import ProbeWrite, covered_s, measured
@@ -26,6 +27,7 @@ class WriteProbes:
         self._keys = key_in_each_partition(cluster.reach.namespace, cluster.partitions, "probe")
         self._writes: list[ProbeWrite] = []
         self.lost = StallMeter(cluster.directory, self.now_s)
+        self.catch_ups = CatchUpMeter()
         self.began_s = self.ended_s = self.now_s()
 
     def now_s(self) -> float:
@@ -49,7 +51,8 @@ class WriteProbes:
 
     def measure(self, phase: PhaseResult) -> PhaseResult:
         """The phase with its end and its worst wait."""
-        return measured(replace(phase, ended_s=self.ended_s), self._writes, self.lost.spans)
+        ended = replace(phase, ended_s=self.ended_s)
+        return measured(ended, self._writes, self.lost.spans, self.catch_ups.spans)
 
     async def _put(self, client: FloClient, write: ProbeWrite) -> None:
         with suppress(*EXPECTED):
@@ -59,14 +62,18 @@ class WriteProbes:
 
 @asynccontextmanager
 async def probing(
-    cluster: ChaosCluster, clients: Mapping[int, FloClient], origin: float
+    cluster: ChaosCluster, clients: Mapping[int, FloClient], origin: float, *, was_cut: bool = False
 ) -> AsyncGenerator[WriteProbes]:
-    """Writes through the client of each node, and measures lost time, until the block ends."""
+    """Writes through the client of each node, and measures lost time, until the block ends.
+    With `was_cut`, it also measures how the replicas catch up."""
     probes = WriteProbes(cluster, origin)
     async with asyncio.TaskGroup() as group:
         writing = group.create_task(probes.write(clients))
         watching = group.create_task(probes.lost.watch(cluster.processes[n].pid for n in clients))
+        ports = [cluster.client_ports[n] for n in clients] if was_cut else []
+        following = group.create_task(probes.catch_ups.watch(ports, probes.now_s))
         yield probes
         probes.ended_s = probes.now_s()
         writing.cancel()
         watching.cancel()
+        following.cancel()

@@ -39,7 +39,7 @@ class WriteAckDelay:
     began_s: float
     seconds: float
     allowance_s: float
-    """The part of it in which the machine did not run the nodes."""
+    """The part of it in which the machine did not run the nodes, or a replica caught up."""
     has_ended: bool
     """False if its phase ended first."""
 

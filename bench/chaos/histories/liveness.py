@@ -7,7 +7,7 @@ same node for the same partition. A wait that its phase cuts short counts with i
 import math
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from operator import itemgetter
 
@@ -15,6 +15,7 @@ from bench.chaos.result import CheckResult, CheckStatus, PhaseResult, RoundResul
 
 CLAIM = "While a majority is connected, every partition commits within the bound."
 RULE = "1 s + 6 round trips + 4 syncs after a kill, plus 2 syncs during leadership transfers"
+ALLOWANCE = "the time in which the machine did not run the nodes, or a cut-off replica caught up"
 _SHOWN_MAX = 20
 
 Span = tuple[float, float]
@@ -46,9 +47,15 @@ def covered_s(spans: Sequence[Span], since: float, to: float) -> float:
     return total
 
 
-def measured(phase: PhaseResult, writes: Iterable[ProbeWrite], lost: Sequence[Span]) -> PhaseResult:
-    """The phase with its worst wait. In the `lost` spans the machine did not run the nodes."""
-    waits = _waits(phase, writes, lost)
+def measured(
+    phase: PhaseResult,
+    writes: Iterable[ProbeWrite],
+    lost: Sequence[Span],
+    catch_ups: Mapping[int, Span] | None = None,
+) -> PhaseResult:
+    """The phase with its worst wait. In the `lost` spans the machine did not run the nodes.
+    `catch_ups` are by partition."""
+    waits = _waits(phase, writes, lost, catch_ups or {})
     worst = max(waits, key=lambda each: each.seconds - each.allowance_s, default=None)
     return replace(
         phase, worst=worst, lost_s=round(covered_s(lost, phase.began_s, phase.ended_s), 3)
@@ -56,7 +63,10 @@ def measured(phase: PhaseResult, writes: Iterable[ProbeWrite], lost: Sequence[Sp
 
 
 def _waits(
-    phase: PhaseResult, writes: Iterable[ProbeWrite], lost: Sequence[Span]
+    phase: PhaseResult,
+    writes: Iterable[ProbeWrite],
+    lost: Sequence[Span],
+    catch_ups: Mapping[int, Span],
 ) -> Iterator[WriteAckDelay]:
     ends: defaultdict[tuple[int, int], float] = defaultdict(lambda: phase.ended_s)
     within = (each for each in writes if phase.began_s <= each.began_s < phase.ended_s)
@@ -64,6 +74,9 @@ def _waits(
         target = each.node, each.partition
         end = ends[target] = min(ends[target], each.acknowledged_s)
         seconds, allowance_s = round(end - each.began_s, 3), covered_s(lost, each.began_s, end)
+        first, last = catch_ups.get(each.partition, (0, 0))
+        if (first := max(first, each.began_s)) < (last := min(last, end)):
+            allowance_s += last - first - covered_s(lost, first, last)
         yield WriteAckDelay(
             *target, each.began_s, seconds, round(allowance_s, 3), end < phase.ended_s
         )
@@ -97,7 +110,7 @@ def checks(subject: str, rounds: Iterable[RoundResult]) -> list[CheckResult]:
     late = [_explained(*each) for each in judged if is_late(each[0])]
     if not late:
         return [CheckResult(subject, CLAIM, evidence)]
-    rule = f"The bound is {RULE}. The allowance is time in which the machine did not run the nodes."
+    rule = f"The bound is {RULE}. The allowance is {ALLOWANCE}."
     return [
         CheckResult(
             subject, CLAIM, evidence, CheckStatus.FAILED, "\n".join([*late[:_SHOWN_MAX], rule])

@@ -35,7 +35,7 @@ _GAP = (
 _PHASES = (
     "Each running node is sent a write for each partition every 0.25 s. A wait lasts until that "
     f"write or a later one is acknowledged. The bound is {liveness.RULE}. A wait may exceed it by "
-    "its allowance: the measured time in which the machine did not run the nodes."
+    f"its allowance: {liveness.ALLOWANCE}."
 )
 _SIDES = {
     True: (

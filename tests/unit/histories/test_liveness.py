@@ -4,6 +4,7 @@ import math
 
 import pytest
 
+from bench.chaos.catch_ups import CatchUpMeter
 from bench.chaos.histories.liveness import ProbeWrite, bound_s, checks, covered_s, measured
 from bench.chaos.result import CheckStatus, PhaseResult, RoundResult
 
@@ -50,6 +51,35 @@ def test_a_stall_of_one_partition_at_one_node_fails(are_refused):
         "With a round trip of 300 ms, node 3 killed: from 12.0 s on, node 2 acknowledged no write"
         " of partition 1 for 5.1 s (bound 2.8 s, allowance 0.0 s)."
     )
+
+
+@pytest.mark.parametrize(
+    ("catch_ups", "lost", "status"),
+    [
+        ({1: (13, 17)}, [], CheckStatus.GOOD),
+        ({0: (13, 17)}, [], CheckStatus.FAILED),
+        ({1: (16, 20)}, [], CheckStatus.FAILED),
+        ({1: (15, 17)}, [(13, 15)], CheckStatus.GOOD),
+        ({1: (15, 17)}, [(15, 17)], CheckStatus.FAILED),
+    ],
+)
+def test_a_catch_up_excuses_its_own_time_and_partition_once(catch_ups, lost, status):
+    assert check_of(measured(phase(), writes(STALL), lost, catch_ups)).status is status
+
+
+def test_a_catch_up_lasts_from_the_election_until_the_missed_entries_are_applied():
+    def status(role, index):
+        row = {"partition": 0, "role": role, "commit_index": index, "applied_index": index}
+        return {"partitions": [row]}
+
+    meter = CatchUpMeter()
+    assert meter.add([status("candidate", 90), status("follower", 10)], 1)
+    assert meter.add([status("leader", 90), status("follower", 10)], 2)
+    assert meter.add([status("leader", 90), {"partitions": []}], 3)
+    assert meter.spans == {}
+    assert not meter.add([status("leader", 99), status("follower", 90)], 4)
+    assert not meter.add([status("leader", 99), status("follower", 99)], 5)
+    assert meter.spans == {0: (2, 4)}
 
 
 def test_a_stall_that_outlasts_its_phase_fails():
