@@ -132,9 +132,11 @@ class ProxyLink:
         # The task belongs to asyncio, which reports a cancelled one to nobody: this one is ours.
         task = asyncio.create_task(self._serve(reader, writer))
         self._connections.add(task)
-        await asyncio.wait((task,))
-        self._connections.discard(task)
-        writer.transport.abort()  # The task may have been cancelled before it began.
+        try:
+            await asyncio.wait((task,))
+        finally:
+            self._connections.discard(task)
+            writer.transport.abort()  # The task may have been cancelled before it began.
         if not task.cancelled():
             task.result()
 

@@ -56,6 +56,19 @@ async def test_a_cut_holds_what_is_sent_and_lets_it_go_when_healed() -> None:
         await writer.wait_closed()
 
 
+async def test_a_link_closes_after_the_end_of_a_loop_has_cancelled_its_tasks():
+    async with asyncio.timeout(20), linked_echo() as (link, _):
+        reader, writer = await asyncio.open_connection("127.0.0.1", link.port)
+        writer.write(b"one")
+        assert await reader.readexactly(3) == b"ONE"
+        for task in asyncio.all_tasks():
+            if task.get_coro().__qualname__.startswith("ProxyLink."):
+                task.cancel()
+        assert await reader.read() == b""
+        writer.close()
+    assert str(link).startswith("0 connections")
+
+
 async def test_a_cut_of_the_way_back_lets_the_way_there_pass() -> None:
     async with linked_echo() as (link, echo):
         link.backward.cut()
