@@ -113,6 +113,8 @@ def test_other_code_of_the_same_version_replaces_a_changed_or_unused_node(data, 
     site = tmp_path / "site"
     for package in ("flo", "cluster"):
         shutil.copytree(Path(flo.__file__).parents[1] / package, site / package)
+    for library in Path(flo.__file__).parents[1].glob("flo__mypyc.*"):
+        shutil.copy(library, site)
     command = [sys.executable, "-P", "-c", HOLDER, data, json.dumps(SMALL | {"linger_s": 60})]
     environment = child_environment() | {"PYTHONPATH": str(site)}
 

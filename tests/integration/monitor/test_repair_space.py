@@ -197,7 +197,9 @@ async def test_a_start_continues_the_repair(three, number, monkeypatch, step):
     elif step != "published":
         (state.parent / "checkpoint").unlink()
     with monkeypatch.context() as full:
-        full.setattr(files, "free_bytes", lambda _: VALUE_BYTES)
+        # Compiled modules would not see a replaced `free_bytes`.
+        volume = os.statvfs_result((1, 1, 1 << 30, VALUE_BYTES, VALUE_BYTES, 0, 0, 0, 0, 255))
+        full.setattr(os, "statvfs", lambda _: volume)
         await three.start(3)
     assert step == "deleted" or state.stat().st_ino == inode
     assert three.running[3]._data.wal.group(number).hard_state[:2] >= before[:2]
