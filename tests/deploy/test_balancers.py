@@ -5,6 +5,7 @@ import http.client
 import json
 import os
 import socket
+import ssl
 from contextlib import ExitStack, closing, suppress
 
 import pytest
@@ -211,6 +212,9 @@ class Front:
         return answer.status, answer.read()
 
     def websocket(self, path):
+        # This client reads and writes one TLS socket in two threads. With TLS 1.3, whose tickets
+        # arrive after the handshake, its request is sometimes never sent.
+        self._context.maximum_version = ssl.TLSVersion.TLSv1_2
         options = {"origin": f"https://{self.host}", "subprotocols": ["flo-proto"], "proxy": None}
         return connect(f"wss://{self.host}{path}", sock=self._dial(), ssl=self._context, **options)
 
