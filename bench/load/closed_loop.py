@@ -41,6 +41,9 @@ _OK = 0
 _PRELOAD_OUTSTANDING = 768
 _PRELOAD_BYTES = 8 << 20
 """Limit on unanswered bytes, so that large requests do not time out."""
+_PARTITION_OUTSTANDING, _PARTITION_BYTES = 192, 768 << 10
+"""Below the least that a partition admits (`cluster/partition/queue_limit.py`), since a preload
+repeats no refused request."""
 
 
 def split_answers(data: bytes) -> tuple[list[bool], bytes]:
@@ -158,7 +161,8 @@ async def preload(
     connections: list[LoadConnection] = []
     longest = max(len(frame) for frames in workload.frames.values() for frame in frames)
     outstanding = min(_PRELOAD_OUTSTANDING, _PRELOAD_BYTES // longest)
-    each = max(1, outstanding // len(workload.frames))
+    admitted = min(_PARTITION_OUTSTANDING, _PARTITION_BYTES // longest)
+    each = max(1, min(admitted, outstanding // len(workload.frames)))
     try:
         for partition, frames in workload.frames.items():
             own = len(frames) if count is None else count // len(workload.frames)

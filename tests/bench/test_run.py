@@ -54,6 +54,17 @@ def test_every_operation_is_measured_kept_and_compared(tmp_path: Path) -> None:
     assert "!" not in compared.output
 
 
+@pytest.mark.parametrize("size", ["16", "65536"])
+def test_a_preload_fits_the_queue_of_a_slow_partition(tmp_path, monkeypatch, size):
+    monkeypatch.setenv("FLO_LIMITS_PARTITION_WAIT_S", "0.001")
+    ended = bench(
+        *("run", "--operations", "get", "--value-bytes", size, "--outstanding", "2"),
+        *("--clients", "leaders", "--nodes", "1", "--partitions", "1", "--dir", str(tmp_path)),
+        *BRIEFLY,
+    )
+    assert ended.exit_code == 0, ended.output
+
+
 def test_a_single_node_and_values_of_several_sizes(tmp_path: Path) -> None:
     path = tmp_path / "sizes.json"
     ended = bench(
