@@ -49,9 +49,20 @@ async def write(client: FloClient) -> dict:
 
 async def end(client: FloClient) -> object:
     """The last entries, which are applied again after a kill."""
+    await _wait_for_exclusive_lease_to_end(client)
     await _BEFORE["_copy"](client, "once", "once-imported")
     await _write_all(client.with_namespace("once-last"))
     return await _BEFORE["end"](client)
+
+
+async def _wait_for_exclusive_lease_to_end(client: FloClient) -> None:
+    """It lasts 30 s, and could otherwise end between a client's last read and the stop."""
+    async with asyncio.timeout(120):
+        while True:
+            info = await client.stream.group_info("events", "strict")
+            if not any(each.active for each in info.consumers):
+                return
+            await asyncio.sleep(0.5)
 
 
 async def return_from_copies(cluster: LocalCluster) -> None:
