@@ -6,15 +6,21 @@ gunicorn patches after `--preload`, so a lock of this package may be gevent's or
 """
 
 import asyncio
+import atexit
+import os
 import sys
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, Future
 from contextlib import contextmanager
+from functools import cache
 from importlib import import_module
 from threading import Lock
 from typing import Any, TypeVar, TypeVarTuple, cast
 
 _POLL_S = 0.001
+_EXIT_WAIT_S = 2.0
+"""How long a busy loop can delay the exit of the program."""
 
 _T = TypeVar("_T")
 _Ts = TypeVarTuple("_Ts")
@@ -48,9 +54,13 @@ def holding(lock: Lock) -> Iterator[None]:
 class SystemThread:
     """A running daemon thread of the system, in a patched program."""
 
-    def __init__(self, target: Callable[[], None]) -> None:
+    def __init__(self, target: Callable[[], None], pause: Callable[[], bool]) -> None:
+        """`pause` asks the thread to wait outside its hub, and returns whether it does so yet."""
+        self.pause = pause
         self._alive = system_lock()
         self._alive.acquire()
+        self._threads = _threads_of(os.getpid())
+        self._threads.add(self)
         _original("start_new_thread")(self._run, (target,))
 
     def join(self) -> None:
@@ -63,6 +73,33 @@ class SystemThread:
         finally:
             self._alive.release()
             sys.modules["gevent"].get_hub().destroy(destroy_loop=True)
+            self._threads.discard(self)
+
+
+@cache
+def _threads_of(pid: int) -> set[SystemThread]:
+    threads: set[SystemThread] = set()
+    # Exit handlers may use a client. `atexit` frees the arguments after the last of them has run.
+    atexit.register(id, _PauseAtExit(pid, threads))
+    return threads
+
+
+class _PauseAtExit:
+    """Python ends a daemon thread that wakes during finalization by unwinding its stack. Inside a
+    hub, greenlet's destructors then free objects without the GIL, which can crash the process."""
+
+    def __init__(self, pid: int, threads: set[SystemThread]) -> None:
+        self._pid = pid
+        self._threads = threads
+
+    def __del__(self) -> None:
+        if self._pid != os.getpid():
+            return
+        # Not gevent's, which would let other greenlets make calls.
+        sleep = sys.modules["gevent.monkey"].get_original("time", "sleep")
+        deadline = time.monotonic() + _EXIT_WAIT_S
+        while [it for it in self._threads.copy() if not it.pause()] and time.monotonic() < deadline:
+            sleep(_POLL_S)
 
 
 class GreenletSignal:

@@ -295,6 +295,7 @@ class LoopThread:
         self._posted: list[Callable[[asyncio.AbstractEventLoop, Tasks], None]] = []
         self._stopped = False
         self._paused: Lock | None = None
+        self._waits_on: Lock | None = None
         self._running: Tasks = set()
         self._loop: asyncio.AbstractEventLoop
         self._stopping: asyncio.Event
@@ -303,7 +304,8 @@ class LoopThread:
         started = _new_signal()
         self._thread: Thread | greenlets.SystemThread
         if greenlets.is_patched():
-            self._thread = greenlets.SystemThread(partial(self._run, greenlets.GeventLoop, started))
+            run = partial(self._run, greenlets.GeventLoop, started)
+            self._thread = greenlets.SystemThread(run, self._pause_for_exit)
         else:
             run = partial(self._run, new_forkable_loop, started)
             self._thread = Thread(target=run, name="flo blocking client", daemon=True)
@@ -391,6 +393,17 @@ class LoopThread:
             self._loop.call_soon_threadsafe(self._pause, paused, decided)
         self._wait_for(decided)
 
+    def _pause_for_exit(self) -> bool:
+        """Until the next call, even if the loop has work. Returns whether it has paused yet."""
+        with self._lock:
+            if self._stopped or not self._has_started:
+                return False
+            if self._paused is None:
+                self._paused = greenlets.system_lock()
+                self._paused.acquire()
+                self._loop.call_soon_threadsafe(self._wait_on, self._paused)
+            return self._waits_on is self._paused
+
     def _resume(self) -> None:
         if self._paused is not None:
             self._paused.release()
@@ -415,6 +428,10 @@ class LoopThread:
             if self._running or self._posted or not is_idle:
                 self._resume()
         decided.release()
+        self._wait_on(paused)
+
+    def _wait_on(self, paused: Lock) -> None:
+        self._waits_on = paused
         paused.acquire()
 
     def _run(self, new_loop: Callable[[], asyncio.AbstractEventLoop], started: Signal) -> None:

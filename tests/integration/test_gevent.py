@@ -15,11 +15,11 @@ from tests.support.waiting import TIMEOUT_S
 PROGRAM = Path(__file__).with_name("gevent_program.py")
 
 
-def run(when, target):
+def run(*arguments, program=PROGRAM):
     with require_packages():
         gevent = installed("gevent==26.9.0")
     done = subprocess.run(
-        [sys.executable, "-P", "-W", "ignore", PROGRAM, when, target],
+        [sys.executable, "-P", "-W", "ignore", program, *arguments],
         capture_output=True,
         text=True,
         env=child_environment(PYTHONPATH=f"{gevent}:{PROGRAM.parents[2]}"),
@@ -39,3 +39,8 @@ def test_greenlets_share_a_client(when):
 @pytest.mark.parametrize("when", ["first", "forked"])
 def test_greenlets_share_a_directory(when, tmp_path):
     run(when, tmp_path / "data")
+
+
+@pytest.mark.parametrize("state", ["open", "closed", "forgotten"])
+def test_no_thread_is_in_a_hub_when_python_finalizes(state, flo_cluster):
+    run(state, flo_cluster.endpoints, program=PROGRAM.with_name("gevent_exit_program.py"))
