@@ -9,7 +9,7 @@ import asyncio
 import tempfile
 import threading
 from collections.abc import Coroutine
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
 from types import TracebackType
@@ -70,6 +70,7 @@ class EmbeddedCluster:
 
     def __init__(self) -> None:
         self._directory = tempfile.TemporaryDirectory(prefix="flo-test-")
+        self._ports = ExitStack()
         self._configs: dict[int, NodeConfig] = {}
         self._nodes: dict[int, Node] = {}
         self._loop: asyncio.AbstractEventLoop
@@ -171,6 +172,7 @@ class EmbeddedCluster:
     def _close(self) -> None:
         self._loop.call_soon_threadsafe(self._closing.set)
         self._thread.join()
+        self._ports.close()
         self._directory.cleanup()
 
     # --- in the nodes' thread ---
@@ -190,7 +192,8 @@ class EmbeddedCluster:
 
     async def _found(self) -> None:
         for tries_left in reversed(range(_FOUNDING_TRIES)):
-            self._configs = _configs(Path(self._directory.name) / str(tries_left))
+            ports = self._ports.enter_context(HeldPorts(2 * _NODES)).numbers
+            self._configs = _configs(Path(self._directory.name) / str(tries_left), ports)
             try:
                 for node_id in self._configs:
                     await self._start_node(node_id)
@@ -204,18 +207,18 @@ class EmbeddedCluster:
                 return
 
     async def _add_node(self, zone: str) -> int:
-        with HeldPorts(2) as ports:
-            config = NodeConfig(
-                tempfile.mkdtemp(prefix="joined-", dir=self._directory.name),
-                listen=f"{HOST}:{ports.numbers[0]}",
-                peer_listen=f"{HOST}:{ports.numbers[1]}",
-                join=[each.peer_listen for each in self._configs.values()],
-                zone=zone,
-                wal=_WAL,
-            )
-            node = Node(config)
-            async with asyncio.timeout(READY_TIMEOUT_S):
-                await node.start()
+        ports = self._ports.enter_context(HeldPorts(2))
+        config = NodeConfig(
+            tempfile.mkdtemp(prefix="joined-", dir=self._directory.name),
+            listen=f"{HOST}:{ports.numbers[0]}",
+            peer_listen=f"{HOST}:{ports.numbers[1]}",
+            join=[each.peer_listen for each in self._configs.values()],
+            zone=zone,
+            wal=_WAL,
+        )
+        node = Node(config)
+        async with asyncio.timeout(READY_TIMEOUT_S):
+            await node.start()
         self._configs[node.node_id], self._nodes[node.node_id] = config, node
         return node.node_id
 
@@ -416,9 +419,8 @@ def _awaits_delivery(txn: ReadTransaction) -> bool:
     return any(txn.scan(Table.POSTS, b"")) or any(is_overdue(txn, run) for run in _unfinished(txn))
 
 
-def _configs(directory: Path) -> dict[int, NodeConfig]:
-    """Configurations of the nodes of a cluster on free ports, by node id."""
-    ports = free_ports(2 * _NODES)
+def _configs(directory: Path, ports: list[int]) -> dict[int, NodeConfig]:
+    """Configurations of the nodes of a cluster, by node id."""
     ids = range(1, _NODES + 1)
     members = ",".join(f"{node_id}={HOST}:{ports[_NODES + node_id - 1]}" for node_id in ids)
     return {

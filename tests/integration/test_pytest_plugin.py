@@ -3,6 +3,7 @@
 import getpass
 import os
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -12,6 +13,7 @@ import pytest
 
 from cluster.testing import EmbeddedCluster
 from flo import pytest_plugin
+from flo._util.system import SHARES_BOUND_PORTS
 
 ROOT = Path(__file__).parents[2]
 # Far more than it takes: only for a run that hangs.
@@ -146,6 +148,16 @@ async def test_a_node_is_taken_away_and_brought_back() -> None:
             assert (await client.kv.incr("n")).value == 4
         with pytest.raises(ValueError, match="the nodes are"):
             cluster.stop_node(4)
+
+
+@pytest.mark.skipif(not SHARES_BOUND_PORTS, reason="only Linux can reserve a server's port")
+def test_stopped_nodes_keep_their_ports() -> None:
+    with EmbeddedCluster() as cluster, socket.socket() as other:
+        for node_id in (cluster.add_node(), 1):
+            cluster.stop_node(node_id)
+            host, port = cluster.endpoints.split(",")[node_id - 1].split(":")
+            with pytest.raises(OSError, match="in use"):
+                other.bind((host, int(port)))
 
 
 def test_a_cluster_leaves_nothing_behind(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -15,8 +15,8 @@ def three(monkeypatch):
     with ExitStack() as stack:
         ports, configs = stack.enter_context(testing.HeldPorts(3)).numbers, testing._configs
 
-        def with_api(directory):
-            plain = configs(directory)
+        def with_api(*arguments):
+            plain = configs(*arguments)
             return {n: replace(each, ironflow_port=ports[n - 1]) for n, each in plain.items()}
 
         monkeypatch.setattr(testing, "_configs", with_api)

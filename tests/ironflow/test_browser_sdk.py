@@ -44,9 +44,9 @@ def site(monkeypatch, tmp_path):
     with ThreadingHTTPServer((testing.HOST, 0), handler) as server:
         origin, configs = f"http://{testing.HOST}:{server.server_port}", testing._configs
 
-        def with_origin(directory):
+        def with_origin(*arguments):
             http = HttpConfig(origins=[origin])
-            return {n: replace(each, http=http) for n, each in configs(directory).items()}
+            return {n: replace(each, http=http) for n, each in configs(*arguments).items()}
 
         monkeypatch.setattr(testing, "_configs", with_origin)
         (thread := threading.Thread(target=server.serve_forever)).start()
