@@ -113,7 +113,7 @@ async def test_a_restored_cluster_serves_and_is_backed_up_again(old, tmp_path, c
                 await nodes.stop(1)
                 # Without a hand-over, an election takes as long as a call may.
                 groups = nodes.nodes[2]._core._parts.groups.values()
-                await until(lambda: all(each.group.leader in (2, 3) for each in groups))
+                await until(lambda: all(each.group.leader in nodes.nodes for each in groups))
             await fill(client, tag="new")
             version = (await client.kv.get("new-0")).version
             assert began_us < version < time.time_ns() // 1000
