@@ -12,7 +12,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, Future
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import cache
 from importlib import import_module
 from threading import Lock
@@ -71,9 +71,13 @@ class SystemThread:
         try:
             target()
         finally:
-            self._alive.release()
-            sys.modules["gevent"].get_hub().destroy(destroy_loop=True)
-            self._threads.discard(self)
+            with ExitStack() as joined:
+                joined.callback(self._alive.release)
+                hub = sys.modules["gevent"].get_hub()
+                if len(hub.threadpool):  # `destroy` waits for name lookups, and `join` must not.
+                    joined.close()
+                hub.destroy(destroy_loop=True)
+                self._threads.discard(self)
 
 
 @cache

@@ -44,3 +44,7 @@ def test_greenlets_share_a_directory(when, tmp_path):
 @pytest.mark.parametrize("state", ["open", "closed", "forgotten"])
 def test_no_thread_is_in_a_hub_when_python_finalizes(state, flo_cluster):
     run(state, flo_cluster.endpoints, program=PROGRAM.with_name("gevent_exit_program.py"))
+
+
+def test_a_hanging_name_lookup_does_not_outlast_the_timeout():
+    run(program=PROGRAM.with_name("gevent_lookup_program.py"))
