@@ -62,9 +62,11 @@ def update_keys(
 def apply_later_revocations(
     states: ScratchPartitionStores, backup: Path, restored: Path, warn: Callable[[str], None]
 ) -> None:
-    """Removes the API keys that the last readable restore point of a backup no longer has."""
+    """Lets in nobody whom the last readable restore point of a backup refuses."""
     stored = states.api_keys() or ApiKeyTable()
-    for manifests in reversed(finished_sets(backup)) if stored.keys else ():
+    if stored.is_closed and not stored.keys:
+        return
+    for manifests in reversed(finished_sets(backup)):
         if manifests[-1] == restored:
             return
         try:
@@ -76,11 +78,20 @@ def apply_later_revocations(
                 replay(later, map(read_manifest, manifests), [CONTROL], quiet)
                 latest = later.api_keys() or stored
         except BackupError as error:
-            warn(f"cannot check later restore points for revoked API keys: {error}")
+            warn(f"cannot check later restore points for changes of API keys: {error}")
             if restored in manifests:
                 return
         else:
-            _keep_only(states, latest, warn)
+            if latest.is_closed and not stored.is_closed:
+                # With the later keys, since the restored ones may let nobody in.
+                write_keys(states, latest._replace(version=max(latest.version, stored.version + 1)))
+                states.store()
+                warn(
+                    "API keys became required after this restore point, so the new cluster "
+                    "requires those of the last one. `flo key require --off` opens it"
+                )
+            else:
+                _keep_only(states, latest, warn)
             return
 
 

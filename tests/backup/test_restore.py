@@ -11,11 +11,13 @@ import pytest
 
 from cluster.config.node import NodeConfig
 from cluster.control.data_directory import read_founding
+from cluster.control.key_file import load_keys
 from cluster.control.topology import CONTROL
 from cluster.restore.starts import client_addresses
 from cluster.state.renumbering import first_version
 from cluster.util.addresses import parse_members
 from flo import FloError
+from flo._util.api_keys import new_key
 from flo.functions._store import secrets as _secrets
 from flo.wire.messages import run as wire
 from flo.wire.messages.core import CallContext, KvIncr, OpenSession
@@ -331,3 +333,34 @@ async def test_a_key_that_a_later_restore_point_lacks_stays_revoked(tmp_path, op
     ran = await asyncio.to_thread(flo, "restore", *arguments, "--data-dir", tmp_path / "other")
     assert "cannot check later restore points" in ran.stderr
     assert "too: kept, revoked." in ran.stdout
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("had_key", [False, True])
+async def test_a_restore_does_not_reopen_a_cluster(tmp_path, monkeypatch, had_key):
+    def interrupt(*_, **__):
+        raise KeyboardInterrupt
+
+    backups = tmp_path / "backups"
+    async with running(tmp_path / "old", 1) as nodes:
+        revoked = await nodes.create_key("revoked", keeps_open=True) if had_key else new_key()
+        at = datetime.fromtimestamp(await back_up(nodes, backups) / 1000, UTC).isoformat()
+        later = await nodes.create_key("later")
+        if had_key:
+            await nodes.remove_key("revoked")
+        assert nodes.gate().is_closed
+        await back_up(nodes, backups)
+    arguments = [backups, "--at", at]
+    with monkeypatch.context() as patch:
+        patch.setattr("cluster.restore.restoring.write_directories", interrupt)
+        ran = await asyncio.to_thread(flo, "restore", *arguments, "--data-dir", tmp_path / "new")
+    assert "API keys became required after this restore point" in ran.stderr
+    ran = await asyncio.to_thread(flo, "restore", *arguments, "--data-dir", tmp_path / "new")
+    assert ran.exit_code == 0, ran.stderr
+    assert load_keys(tmp_path / "new").is_closed
+    new = restored(arguments, tmp_path / "other", 3)
+    async with new as nodes, client_of(nodes, later) as client:
+        await client.kv.get("key")
+        with pytest.raises(FloError, match="API key"):
+            async with client_of(nodes, revoked) as refused:
+                await refused.kv.get("key")
