@@ -1,11 +1,13 @@
 """With edition 2: undos after a cancel or a timeout, priorities of children, continuing as new."""
 
 import asyncio
+from contextlib import AsyncExitStack
 
 import pytest
 
 import flo.testing
 from cluster.partition.outbox_relay import OutboxRelay
+from cluster.testing import ClockedNode
 from flo import Context, KVIncrOptions, RunFailedError, ValidationError
 from flo.functions import blocking
 from flo.wire.routing import partition_of_slot
@@ -415,7 +417,10 @@ async def test_a_retry_from_a_step_keeps_the_earlier_ones_if_nothing_was_undone(
     assert ((await run.status()).state, log) == ("waiting", ["charge"])
 
 
-async def test_another_run_does_not_get_a_keyed_child_that_was_undone(node, client, app):
+@pytest.mark.parametrize("imported_into", [0, 1, 4], ids="{} partitions".format)
+async def test_another_run_does_not_get_a_keyed_child_that_was_undone(
+    node, client, app, monkeypatch, imported_into
+):
     log = []
 
     @app.function
@@ -430,6 +435,14 @@ async def test_another_run_does_not_get_a_keyed_child_that_was_undone(node, clie
 
     node.serve(app)
     await end_of(await client.start(order, False))
-    for _ in range(2):
-        await (await client.start(order, True)).result(PATIENCE_S)
+    async with AsyncExitStack() as stack:
+        if imported_into:
+            objects = [each async for each in client.export()]
+            monkeypatch.setattr("cluster.testing._PARTITIONS", imported_into)
+            other = await stack.enter_async_context(ClockedNode())
+            client = other.client()
+            assert not (await client.import_objects(objects, source="test")).problems
+            other.serve(app)
+        for _ in range(2):
+            await (await client.start(order, True)).result(PATIENCE_S)
     assert log == ["charge", "refund", "charge"]

@@ -513,7 +513,7 @@ async def call(
         while is_shared or journal.salts.get(start.run, journal.round) < journal.round:
             after = with_key(key=f"after-{format_id(start.run)}")
             is_own = journal.salts.get(start.run, journal.round) < journal.round
-            if not (is_own or await _is_undone(replay, place, start.run, after.run)):
+            if not (is_own or await _is_undone(replay, place, start, after.run)):
                 break
             if is_suspect := not (is_own or effect.rules.undo):
                 break  # A guess must not start a second child for the key of another run.
@@ -529,7 +529,9 @@ async def call(
     return _outcome(replay, entry, result_codec(target), "result")
 
 
-async def _is_undone(replay: Replay, place: StepHeader, child: bytes, replacement: bytes) -> bool:
+async def _is_undone(
+    replay: Replay, place: StepHeader, child: RunStart, replacement: bytes
+) -> bool:
     """By the rollback of any run. To the driver, the request is a running step."""
     await replay.begin(place.id)
     branch = replay.branch()
@@ -538,7 +540,7 @@ async def _is_undone(replay: Replay, place: StepHeader, child: bytes, replacemen
     current.set(None)
     try:
         gateway = replay.host.gateway
-        if await insist(partial(undone_children.renew, gateway, child)):
+        if await insist(partial(undone_children.renew, gateway, child.function, child.run)):
             return True
         # A long replacement outlasts the marker.
         return (await children.read(gateway, replacement)).summary is not None
