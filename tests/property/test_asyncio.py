@@ -89,6 +89,30 @@ async def in_group(ctx):
         tasks.create_task(in_timeout(ctx))
 
 
+async def in_anyio(ctx):
+    with anyio.fail_after(60):
+        await ctx.receive("approval")
+
+
+@pytest.mark.parametrize(
+    ("edition", "wait", "warnings"), [(2, in_anyio, 1), (1, in_timeout, 1), (2, in_timeout, 0)]
+)
+@simulated
+async def test_a_timeout_that_a_suspension_ends_is_logged_once(caplog, edition, wait, warnings):
+    app = App("shop", edition=edition)
+
+    @app.function
+    async def offer(ctx: Context) -> None:
+        await wait(ctx)
+
+    caplog.set_level(logging.WARNING, "flo.worker")
+    world, first = await start(app, offer)
+    second = await world.start(offer, None)
+    await asyncio.sleep(1)
+    assert [(await run.status()).state for run in (first, second)] == ["waiting"] * 2
+    assert caplog.text.count("offer is suspended with a timer that is not durable") == warnings
+
+
 @pytest.mark.parametrize("wait", [in_timeout, in_group, in_wait_for, in_wait, by_event])
 @pytest.mark.parametrize(("sent_s", "state"), [(59, "completed"), (61, "failed")])
 @simulated

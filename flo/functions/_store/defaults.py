@@ -77,7 +77,7 @@ def decode(codec: Codec[_T], data: bytes, what: str, known: Fills) -> tuple[_T, 
 def json_of_default(codec: Codec[Any], default: object) -> bytes | None:
     """Of a parameter's default, if a factory has made a part of it: each process has another."""
     with suppress(ValidationError):
-        data = codec.encode(default, "it")
+        data = codec.encode(default, "a parameter's default")
         codec.verify(default, data, "it")
         if any(_slots(default, json.loads(data), ())):
             return data

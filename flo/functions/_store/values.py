@@ -29,6 +29,7 @@ _write = json.JSONEncoder(
 ).encode
 _decoder = json.JSONDecoder()
 _UNCHANGING = (str, int, bool, NoneType)
+_MASKED = b'"**********"'
 
 _logger = logging.getLogger("flo")
 
@@ -55,7 +56,7 @@ class Codec(Generic[_T]):
                 " dataclass, TypedDict or pydantic model at the top level of a module"
             ) from None
         self._is_plain = annotation in (None, Any, *_UNCHANGING)
-        self._has_warned = False
+        self._has_warned = self._has_warned_of_mask = False
         self.annotation = annotation
         self.may_vary: bool | None = None
         """What `defaults.may_vary` has found."""
@@ -69,6 +70,14 @@ class Codec(Generic[_T]):
             data = _write(self._dump(value)).encode()
         except Exception as error:  # Also those of the program's properties and serializers.
             raise _invalid(what, error) from None
+        if _MASKED in data and not self._has_warned_of_mask:
+            self._has_warned_of_mask = True  # No refusal, since released programs store these.
+            _logger.warning(
+                "%s has a field whose JSON is %s, like that of a SecretStr, so a reader would not"
+                " get its value: use a function's secrets, or a serializer that reveals it",
+                what,
+                _MASKED.decode(),
+            )
         return within_limit(what, data)
 
     def decode(self, data: bytes, what: str) -> _T:

@@ -216,6 +216,15 @@ def test_a_zone_that_becomes_an_offset_is_logged_once(caplog, zone, warnings):
     assert caplog.text.count(f"the input has the time zone {zone}") == warnings
 
 
+def test_a_masked_secret_is_logged_once(caplog):
+    codec = Codec(Any)
+    codec.encode({"rule": "*" * 20}, "the text")
+    assert not caplog.text
+    for _ in range(2):
+        codec.encode([Secret(word="open")], "the input")
+    assert caplog.text.count("the input has a field whose JSON is") == 1
+
+
 NOON = datetime(2030, 1, 1, 12, tzinfo=UTC)
 LEAVES = [
     *(None, True, 7, (1 << 60) + 1, 1.5, "big", "2030-01-01", b"\xff", Decimal("0.10")),

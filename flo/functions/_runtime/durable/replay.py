@@ -696,6 +696,14 @@ class Replay:
 
     def _suspend(self) -> None:
         """Resting code is closed like any other, so what it does between tasks has no effect."""
+        if self.tree.has_timers() and self.task.function not in self.host.warned_of_timers:
+            self.host.warned_of_timers.add(self.task.function)
+            self.warn(
+                f"{text_of(self.task.function)} is suspended with a timer that is not durable, such"
+                " as a timeout of anyio or of edition 1. It restarts in each replay, and may never"
+                " fire: pass timeout= to the wait",
+                is_noted=False,
+            )
         self.end(TaskOutcome(NextRunAction.WAIT, amount=self._least()))
         is_wanted = self.is_cacheable and (self.policy.cached_runs or self.journal.has_long_map)
         if is_wanted and not (self._doubts or self.journal.marks.inserted):

@@ -47,6 +47,8 @@ class WorkerRuntime:
         self.claimed = 0
         """Tasks that have a concurrency slot or wait for one."""
         self.awake = AwakeRuns()
+        self.warned_of_timers: set[bytes] = set()
+        """The functions whose runs were suspended with a timer that is not durable."""
         self.blocks = BlockedRuns()
         self.unread_checks = UnreadMessageChecks()
         self.freed = asyncio.Event()
