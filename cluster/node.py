@@ -237,7 +237,7 @@ class NodeCore:
         if self._marks.fork:
             self._fail(StartError(self._marks.fork))
             return
-        if self._marks.bypassed and self._rollback.notify_bypassed(self._marks.bypassed):
+        if self._marks.bypassed and self._rollback.notify_bypassed(self._marks):
             return
         damage = self._data.wal.damage
         damage = damage if damage and self._others_have_majority() else ""

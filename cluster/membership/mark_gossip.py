@@ -3,9 +3,9 @@ directory (`cluster/storage/log_marks.py`).
 
     [MARKS, [incarnation, start id, first batch, last batch, address, batch of the move], ...]
 
-The first message on a link has all marks that its sender knows, its own first, which ends with a
-list of its marks at former addresses. So both nodes learn that one of them has lost entries, or is
-a clone, before they handle any other message.
+The first message on a link has all marks that its sender knows, its own first, which ends with two
+lists: its marks at former addresses, and those of its unconfirmed starts. So both nodes learn that
+one of them has lost entries, or is a clone, before they handle any other message.
 """
 
 from __future__ import annotations
@@ -66,6 +66,10 @@ class SyncPositionGossip:
         self._admitted: dict[NodeId, bytes] = {}
         """The incarnations of the connected peers whose marks have been accepted."""
         self._heard = {topology.node_id}
+        self._superseded: dict[bytes, WalSyncPosition] = {}
+        """Marks that a third node's report of a later start has replaced. Only their owner can tell
+        whether that start continues them."""
+        self._is_unconfirmed = False
         self._wait_until = inf
         self._send_at = self._sync_at = 0.0
         self._synced_sequence = 0
@@ -79,11 +83,15 @@ class SyncPositionGossip:
         """The connected peers that have lost entries."""
         self.bypassed: set[NodeId] = set()
         """The nodes without which this one has taken part in elections, before it knew its loss."""
+        self.has_bypassed_earlier = False
+        """Whether it has done so in an earlier start."""
         self.delays_replication = False
         """Whether this node has started among peers that lack a part of the history. Their leaders
         must not overwrite its replicas before an outdated node has named those to set aside."""
         if not marks.is_copy or not self.delays_elections:
             marks.accept_location()
+        if any(each.incarnation != self._own.incarnation for each in marks.unconfirmed):
+            marks.forget_unconfirmed()
 
     def connected(self, node_id: NodeId, incarnation: str, level: int) -> None:
         if self.delays_elections and self._wait_until == inf:
@@ -98,9 +106,11 @@ class SyncPositionGossip:
         if level < SINCE_LEVEL:
             self._heard.add(node_id)
             return
-        self._readers[node_id] = bytes.fromhex(incarnation)
-        own = [*self._own, [list(each) for each in self._marks.moves]]
-        self._devices.network.send(node_id, [MARKS, own, *map(list, self._marks.peers.values())])
+        marks, reader = self._marks, bytes.fromhex(incarnation)
+        self._readers[node_id] = reader
+        own = [*self._own, list(map(list, marks.moves)), list(map(list, marks.unconfirmed))]
+        others = [*marks.peers.values(), *filter(None, [self._superseded.get(reader)])]
+        self._devices.network.send(node_id, [MARKS, own, *map(list, others)])
 
     def disconnected(self, node_id: NodeId) -> None:
         self._readers.pop(node_id, None)
@@ -123,6 +133,9 @@ class SyncPositionGossip:
     def receive(self, sender: NodeId, message: list[object]) -> None:
         """Raises MalformedMessageError."""
         self._admitted[sender] = self._readers.get(sender, b"")
+        match message:
+            case [_, [_, _, _, _, _, _, _, list(starts), *_], *_]:
+                self._check_starts(sender, [_mark_of(each) for each in starts])
         for mark in map(_mark_of, message[1:]):
             if mark.incarnation == self._own.incarnation:
                 self._check(sender, mark)
@@ -147,26 +160,40 @@ class SyncPositionGossip:
         """Queues this node's mark for its peers; it leaves with the next node heartbeat at the
         latest."""
         self._own = self._own._replace(last=self._marks.batch)
+        if self._is_unconfirmed:
+            self._marks.note_unconfirmed(self._own)
         for node_id in self._readers:
             self._send(node_id, self._own)
 
     def _check(self, sender: NodeId, mark: WalSyncPosition) -> None:
         own = self._own
+        earlier = [it for it in self._marks.unconfirmed if it.start_id != own.start_id]
+        repeats = [it for it in earlier if it.contradicts(mark)]
         if mark.is_elsewhere(own):
             if mark.last > own.moved_at:
                 self.fork = (
                     f"node {sender} knows a later state of this node's data directory, at another"
                     f" address: this directory is an outdated copy. {CLONE_ADVICE}"
                 )
-        elif mark.start_id != own.start_id and mark.last > own.first:
-            if not self.delays_elections:
+        elif repeats or (mark.start_id != own.start_id and mark.last > own.first):
+            self.has_bypassed_earlier |= any(it.start_id != mark.start_id for it in earlier[-1:])
+            if self.has_bypassed_earlier or not self.delays_elections:
                 self.bypassed |= self._topology.document.nodes.keys() - self._heard
             self._marks.note_lost(mark.last)
             self.loss = (
                 f"node {sender} knows that this node had synced batch {mark.last} of its log, but "
-                f"the log ended with batch {own.first} at startup: the data directory is an old "
-                "copy, or its disk has lost writes"
+                f"the log ended with batch {(*repeats, own)[0].first} at startup: the data "
+                "directory is an old copy, or its disk has lost writes"
             )
+
+    def _check_starts(self, sender: NodeId, starts: list[WalSyncPosition]) -> None:
+        """Comes to the same result as the sender's `_check` of this node's marks."""
+        reader = self._admitted[sender]
+        for known in filter(None, (self._marks.peers.get(reader), self._superseded.get(reader))):
+            if any(known.contradicts(each) for each in starts):
+                self.outdated.add(sender)
+        if sender not in self.outdated:
+            self._superseded.pop(reader, None)
 
     def _learn(self, sender: NodeId, mark: WalSyncPosition) -> None:
         peers = self._marks.peers
@@ -179,16 +206,20 @@ class SyncPositionGossip:
         else:
             # A start that has lost batches must not replace the proof of that.
             continues = mark.start_id == known.start_id or mark.first >= known.last
+            is_connected = mark.incarnation in self._admitted.values()
             if mark.is_elsewhere(known):
                 # Only a node itself can tell that it has moved while it is connected.
-                is_connected = mark.incarnation in self._admitted.values()
                 continues = mark.moved_at >= known.last and is_direct == is_connected
             if is_direct and not continues:
                 self.outdated.add(sender)
-            if self.delays_elections and not continues:
-                self.delays_replication = True
+            continues &= not (is_direct and sender in self.outdated)
             has_moved = is_direct and mark.address != known.address
             is_news = continues and (mark.last > known.last or has_moved)
+            is_unproven = is_news and mark.start_id != known.start_id and not is_connected
+            if is_unproven and not mark.is_elsewhere(known):
+                self._superseded.setdefault(mark.incarnation, known)
+            if self.delays_elections and (is_unproven or not continues):
+                self.delays_replication = True
         if is_news:
             self._marks.note_peer(mark)
         if not is_direct and not (known is not None and mark.is_elsewhere(known)):
@@ -197,11 +228,13 @@ class SyncPositionGossip:
                     self._send(node_id, mark)
 
     def _end_delay(self) -> None:
-        if self.delays_elections and not (self.loss or self.fork):
+        if (self.delays_elections or self._is_unconfirmed) and not (self.loss or self.fork):
             has_all = self._heard.issuperset(self._topology.document.nodes)
             if has_all or self._devices.clock.monotonic() >= self._wait_until:
-                self.delays_elections = False
+                self.delays_elections, self._is_unconfirmed = False, not has_all
                 self._marks.accept_location()
+            if has_all:
+                self._marks.forget_unconfirmed()
         if not (self.delays_elections or self.outdated):
             self.delays_replication = False
 

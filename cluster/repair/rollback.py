@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
     from cluster.control.devices import NodeEnvironment, NodeStorage
     from cluster.control.topology import Topology
+    from cluster.membership.mark_gossip import SyncPositionGossip
     from cluster.membership.peer_handler import NodePeerHandler
     from cluster.partition.partition import Partition
     from cluster.raft.group import RaftGroup
@@ -66,6 +67,15 @@ def _facts_in(row: object) -> ReplicaFacts:
     return ReplicaFacts(ReplicaId(*replica), term, is_leader, *ends, stamp_ms)
 
 
+def _may_be_behind(own: ReplicaFacts, other: ReplicaFacts, at_own_end: object) -> bool:
+    """`at_own_end` describes the other log's entry that is nearest to the own last one; a node of
+    0.19.0 sends None."""
+    if own.last.entry >= other.last.entry or own.last.term > other.last.term:
+        return False
+    theirs = own.last if at_own_end is None else EntryMark(*cast("Any", at_own_end))
+    return theirs == own.last or None in (theirs.checksum, own.last.checksum)
+
+
 class RollbackRecovery:
     """Call `tick` often. `lacking` tells why the cluster cannot go to a level."""
 
@@ -90,6 +100,8 @@ class RollbackRecovery:
         self._ask_at = 0.0
         self._notify_until = 0.0
         self._bypassed: tuple[int, ...] = ()
+        self._led: set[int] = set()
+        """Those of them that are known to have had a leader without the absent nodes."""
         self._comparing: set[NodeId] = set()
         self._compared_at: dict[NodeId, float] = {}
         self._conflicts: set[tuple[NodeId, int]] = set()
@@ -121,14 +133,16 @@ class RollbackRecovery:
                 if calls.call(node, LOG_ENDS, numbers, _ANSWER_S, partial(self._answered, node)):
                     self._unanswered.add(node)
 
-    def notify_bypassed(self, nodes: set[NodeId]) -> bool:
-        """For an outdated node that has had leaders without `nodes`: compares its logs with theirs.
-        Raft would miss a conflict if a term was used twice, or a snapshot is sent. Call it until it
-        returns false."""
-        now = self._devices.clock.monotonic()
+    def notify_bypassed(self, marks: SyncPositionGossip) -> bool:
+        """For an outdated node that has had leaders without some nodes: compares its logs with
+        theirs. Raft would miss a conflict if a term was used twice, or a snapshot is sent. Call it
+        until it returns false."""
+        now, nodes = self._devices.clock.monotonic(), marks.bypassed
         if not self._notify_until:
             self._notify_until = now + _NOTIFY_S
-            self._bypassed = tuple([at for at, each in self._groups.items() if each.group.leader])
+            if not marks.delays_elections:
+                self._led = {at for at, each in self._groups.items() if each.group.leader}
+            self._bypassed = tuple(self._groups if marks.has_bypassed_earlier else self._led)
             if self._bypassed:
                 self._record(
                     f"node {self._topology.node_id} has served from an old copy of its data: the"
@@ -139,29 +153,36 @@ class RollbackRecovery:
             return False
         if now > self._notify_until:
             return bool(self._comparing)
+        unled = [at for at in self._bypassed if at not in self._led and at in self._groups]
+        ends = [(at, self._groups[at].group.last_index) for at in unled]
         for node in sorted(nodes - self._comparing):
             # Asks again, since a replica that is still starting reports nothing.
             if now >= self._compared_at.get(node, -inf) + _ASK_EVERY_S and self._handler.calls.call(
                 node,
                 LOG_ENDS,
-                self._bypassed,
+                (*self._bypassed, *ends),
                 _BYPASSED_ANSWER_S,
-                partial(self._compare, node, nodes),
+                partial(self._compare, node, nodes, unled),
             ):
                 self._comparing.add(node)
         return True
 
-    def _compare(self, node: NodeId, absent: set[NodeId], rows: Parts) -> None:
+    def _compare(self, node: NodeId, absent: set[NodeId], unled: list[int], rows: Parts) -> None:
         """Of two histories, the one with the higher term continues, and else the present one."""
         now = self._devices.clock.monotonic()
         if node not in self._compared_at:
             self._notify_until = now + _NOTIFY_S
         self._compared_at[node] = now
         self._comparing.remove(node)
+        at_own_end = dict(zip(unled, rows[len(self._bypassed) :], strict=False))
         for number, row in zip(self._bypassed, rows, strict=False):
             if row is None or (own := self._facts_of(number)) is None:
                 continue
             other = _facts_in(row)
+            if not other.last.entry or (
+                number in unled and _may_be_behind(own, other, at_own_end.get(number))
+            ):
+                continue
             with suppress(OSError, WalDamaged):
                 # An equal term proves nothing, so a compacted or unreadable entry is a conflict.
                 if entry_mark(self._data.wal.group(number), other.last.entry) == other.last:
@@ -186,8 +207,17 @@ class RollbackRecovery:
         voters = rules.newest(group.members.current, self._topology.configurations[number]).voters
         return all(each.node in linked or each.node == self._topology.node_id for each in voters)
 
-    def _answer(self, numbers: Parts, answer: Answer) -> None:
-        answer(tuple([self._facts_of(cast("int", number)) for number in numbers]))
+    def _answer(self, asked: Parts, answer: Answer) -> None:
+        """A partition's number asks for its replica's facts, and with an index for that entry."""
+        rows = [self._facts_of(it) if isinstance(it, int) else self._entry_of(it) for it in asked]
+        answer(tuple(rows))
+
+    def _entry_of(self, place: object) -> EntryMark | None:
+        number, index = cast("tuple[int, int]", place)
+        if self._facts_of(number) is not None:
+            with suppress(OSError, WalDamaged):
+                return entry_mark(self._data.wal.group(number), index)
+        return None
 
     def _facts_of(self, number: int) -> ReplicaFacts | None:
         """None unless the replica runs on intact data."""

@@ -24,6 +24,7 @@ logger = logging.getLogger("flo.storage")
 MARKS_FILE: Final = "log.marks"
 PEERS_MAX: Final = 1024
 MOVES_MAX: Final = 64
+STARTS_MAX: Final = 64
 _FIELDS: Final = Struct("<16sQQQQQ4x")
 _CRC: Final = Struct("<I")
 _SLOT_BYTES: Final = 64
@@ -31,6 +32,7 @@ _END_SLOT: Final = 0
 _DIRECTORY_SLOT: Final = 1
 _FIRST_PEER_SLOT: Final = 2
 _FIRST_MOVE_SLOT: Final = _FIRST_PEER_SLOT + PEERS_MAX
+_FIRST_START_SLOT: Final = _FIRST_MOVE_SLOT + MOVES_MAX
 
 
 class WalSyncPosition(NamedTuple):
@@ -51,6 +53,11 @@ class WalSyncPosition(NamedTuple):
     def is_elsewhere(self, other: WalSyncPosition) -> bool:
         return self.address != other.address and self.address != 0 and other.address != 0
 
+    def contradicts(self, other: WalSyncPosition) -> bool:
+        """Whether two starts of one directory have written a batch with the same number."""
+        overlaps = max(self.first, other.first) < min(self.last, other.last)
+        return overlaps and self.start_id != other.start_id and not self.is_elsewhere(other)
+
 
 class WalSyncPositions:
     """The synced WAL positions of this node and its peers, kept in `file`, or only in memory
@@ -61,7 +68,7 @@ class WalSyncPositions:
         self._location = location
         self._has_warned = False
         self.is_dirty = False
-        nbytes = (_FIRST_MOVE_SLOT + MOVES_MAX) * _SLOT_BYTES
+        nbytes = (_FIRST_START_SLOT + STARTS_MAX) * _SLOT_BYTES
         data = b"" if file is None else file.read_at(0, nbytes)
         end, directory = _unpack(data, _END_SLOT), _unpack(data, _DIRECTORY_SLOT)
         self.batch: int = end[1]
@@ -77,11 +84,15 @@ class WalSyncPositions:
         self.moved_at: int = directory[5]
         self.moves: list[WalSyncPosition] = []
         """This directory's last mark at each of its former addresses, oldest first."""
+        self.unconfirmed: list[WalSyncPosition] = []
+        """This directory's starts that have voted although some node was absent, oldest first."""
         self.peers: dict[bytes, WalSyncPosition] = {}
         self._slots: dict[bytes, int] = {}
         for slot in range(_FIRST_PEER_SLOT, len(data) // _SLOT_BYTES):
             mark = WalSyncPosition(*_unpack(data, slot))
-            if mark.incarnation and slot >= _FIRST_MOVE_SLOT:
+            if slot >= _FIRST_START_SLOT:
+                self.unconfirmed += [mark] if mark.start_id else []
+            elif mark.incarnation and slot >= _FIRST_MOVE_SLOT:
                 self.moves.append(mark)
             elif mark.incarnation:
                 self.peers[mark.incarnation] = mark
@@ -123,6 +134,19 @@ class WalSyncPositions:
     def note_lost(self, batch: int) -> None:
         self.reported_batch = batch
         self._write_directory()
+
+    def note_unconfirmed(self, own: WalSyncPosition) -> None:
+        """Adds or updates the present start. Beyond `STARTS_MAX` it replaces the latest, since the
+        first ones follow a return to an old copy."""
+        earlier = [it for it in self.unconfirmed if it.start_id != own.start_id][: STARTS_MAX - 1]
+        self.unconfirmed = [*earlier, own]
+        self._write_mark(_FIRST_START_SLOT + len(earlier), own)
+
+    def forget_unconfirmed(self) -> None:
+        if self.unconfirmed:
+            self.unconfirmed = []
+            for slot in range(_FIRST_START_SLOT, _FIRST_START_SLOT + STARTS_MAX):
+                self._write(slot, b"", (0, 0, 0, 0, 0))
 
     def note_peer(self, mark: WalSyncPosition) -> None:
         """Records a peer's synced position. Beyond `PEERS_MAX` peers, the least recently updated is
