@@ -58,6 +58,7 @@ class ControlVersions:
         self._gate = gate
         self._reader = keys.ApiKeyTableReader()
         self._checked_version = 0
+        self._checked_revoked: tuple[str, ...] = ()
         self._groups = groups
         self._registry = registry
         self._dispatcher = dispatcher
@@ -76,6 +77,8 @@ class ControlVersions:
             if stored is not None:
                 self._check_keys(self._table, stored)
         elif self._gate.table.revoked and not control.is_changing:
+            if self._checked_revoked is not self._gate.table.revoked:  # A peer may have added some.
+                self._checked_version, self._checked_revoked = 0, self._gate.table.revoked
             stored = control.read_applied(partial(self._reader.read, self._checked_version))
             if stored is not None:
                 self._check_revoked(self._gate.table, stored)

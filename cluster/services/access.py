@@ -1,18 +1,20 @@
 """Keeps the keys at this node's gate equal to those of the control partition, and tells the other
 nodes how far it is:
 
-    [ACCESS, version in force, version confirmed, [[digest, last use], ...], [linked node, ...]]
+    [ACCESS, version in force, version confirmed, [[digest, last use], ...], [linked node, ...],
+     [fingerprint of a revoked key, ...]]
 
 A node *confirms* a version when it is in force and on disk, and all calls that were in progress
 before have ended. The message is the first on every link, and nothing is forwarded over the link
-before it. So a node that has missed a change learns of it before a request gets through.
+before it. So a node that has missed a change learns of it before a request gets through. Only that
+first message has the revoked keys: after a rollback, equal versions can stand for other changes.
 """
 
 from __future__ import annotations
 
 import logging
 from functools import partial
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol, cast
 
 from cluster.control.keys import ApiKeyTableReader
 from cluster.control.topology import CONTROL
@@ -127,7 +129,7 @@ class ApiKeySync:
     def connected(self, node_id: NodeId) -> None:
         """A node whose release knows keys has a new link."""
         self._linked[node_id] = None
-        self._tell((node_id,), self.used_ms)
+        self._tell((node_id,), self.used_ms, self.gate.table.revoked)
 
     def disconnected(self, node_id: NodeId) -> None:
         self._linked.pop(node_id, None)
@@ -136,7 +138,8 @@ class ApiKeySync:
     def hear(self, node_id: NodeId, message: list[object]) -> None:
         """Takes the message of a peer. Raises MalformedMessageError."""
         match message:
-            case [_, int(version), int(confirmed), list(uses), list(linked), *_]:
+            case [_, int(version), int(confirmed), list(uses), list(linked), *more]:
+                self._heard_revoked(more[0] if more else None)
                 self._heard_version(version, is_first=self._linked.get(node_id) is None)
                 self._linked[node_id] = confirmed
                 self._links_of[node_id] = linked
@@ -162,16 +165,27 @@ class ApiKeySync:
                 self._lag = version, self._clock.monotonic() + LAG_S
         self._judge()
 
+    def _heard_revoked(self, fingerprints: object) -> None:
+        table = self.gate.table
+        if fingerprints and isinstance(fingerprints, list):
+            named = {each for each in cast("list[object]", fingerprints) if isinstance(each, str)}
+            if found := tuple([it.fingerprint for it in table.keys if it.fingerprint in named]):
+                self.gate.set_table(table.without(table.revoked + found))
+                self._dispatcher.end_calls()
+
     def _heard_uses(self, uses: list[object]) -> None:
         for use in uses:
             match use:
                 case [bytes(digest), int(at_ms), *_]:
                     self.used_ms[digest] = max(at_ms, self.used_ms.get(digest, 0))
 
-    def _tell(self, nodes: Iterable[NodeId], digests: Iterable[bytes]) -> None:
+    def _tell(
+        self, nodes: Iterable[NodeId], digests: Iterable[bytes], revoked: Iterable[str] = ()
+    ) -> None:
         uses = [[each, self.used_ms[each]] for each in digests if each in self.used_ms]
         version = self.gate.table.version
-        message: list[object] = [ACCESS, version, self.confirmed, uses, list(self._linked)]
+        linked = list(self._linked)
+        message: list[object] = [ACCESS, version, self.confirmed, uses, linked, list(revoked)]
         network = self._devices.network
         for node in tuple(nodes):
             network.send(node, message)

@@ -215,9 +215,16 @@ async def test_a_bypassed_node_keeps_the_replicas_that_lack_nothing(tmp_path):
 @pytest.mark.nightly
 @pytest.mark.usefixtures("short_wait")
 @pytest.mark.parametrize("writes", [6, 1000])
-@pytest.mark.parametrize(("elections", "delay_s"), [(0, 0), (1, 0), (5, 0), (0, 6)])
+@pytest.mark.parametrize(
+    ("elections", "delay_s", "restarts"),
+    [
+        *[(elections, 0, "") for elections in (0, 1, 5)],
+        (0, 6, ""),
+        *[(elections, 0, when) for elections in (0, 1) for when in ("before", "together")],
+    ],
+)
 async def test_an_old_copy_and_a_lagging_node_drop_no_write_silently(
-    tmp_path, monkeypatch, elections, delay_s, writes
+    tmp_path, monkeypatch, elections, delay_s, restarts, writes
 ):
     def answer_late(self, numbers, answer, serve=RollbackRecovery._answer):
         loop = asyncio.get_running_loop()
@@ -239,9 +246,16 @@ async def test_an_old_copy_and_a_lagging_node_drop_no_write_silently(
         await return_to_a_copy(nodes, 3)
         await nodes.start(1, 2)
         await write(nodes, writes, tag="second")
+        if restarts:
+            for _ in range(60):  # More batches than the lost history has.
+                await version_of_put(nodes)
+            await stop_without_hand_over(nodes)
+        if restarts == "before":
+            await nodes.start(1, 2)
+            await all_led(nodes)
         with monkeypatch.context() as patch:
             patch.setattr(RollbackRecovery, "_answer", answer_late)
-            await nodes.start(3)
+            await nodes.start(*[node for node in (3, 2, 1) if node not in nodes.running])
         await recovered(nodes)
         await doctor_says(nodes, "/diverged-1")
         found = await keys_of(nodes)
@@ -254,6 +268,31 @@ async def test_an_old_copy_and_a_lagging_node_drop_no_write_silently(
             async with nodes_here(new.parent, founders=1) as saved:
                 found |= await keys_of(saved)
     assert {f"{tag}-{at}" for tag in ("first", "second") for at in range(6)} <= found
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("short_wait")
+async def test_a_key_stays_revoked_although_both_histories_have_one_term_and_version(tmp_path):
+    def names(node):
+        return [each.name for each in load_keys(nodes.data_dir(node)).keys]
+
+    async with nodes_here(tmp_path) as nodes:
+        await order(nodes, "key", "create", "revoked", "--allow", "admin", "--keep-open")
+        await plan_reached(nodes)
+        await all_level(nodes)
+        await nodes.stop(2)
+        await write(nodes, 6)
+        await stop_without_hand_over(nodes)
+        shutil.copytree(nodes.data_dir(1), copy_of(nodes, 1))
+        await nodes.start(1, 3)
+        await order(nodes, "key", "remove", "revoked")
+        await return_to_a_copy(nodes, 3)
+        await nodes.start(1, 2)
+        await order(nodes, "key", "create", "later", "--allow", "admin", "--keep-open")
+        await until(lambda: names(2) == ["later", "revoked"])
+        await nodes.stop(1)
+        await nodes.start(3)
+        await until(lambda: names(2) == ["later"])
 
 
 async def keys_of(nodes):
