@@ -271,6 +271,10 @@ class EventLogger:
 
     def _tell_findings(self, found: Iterable[Finding], now: float) -> None:
         """Logs each finding when it has lasted for a while, and when it is over."""
+        refusing, members = self._reports.refused_by, self._topology.members
+        if refusing and not any(self._connected(each.node_id) for each in members):
+            # The refusal is logged, and running peers must not be reported as lost.
+            found = [each for each in found if each.code != "no_leader"]
         present = {(each.code, each.nodes): each for each in found if each.code not in _UNLOGGED}
         self._since = {key: self._since.get(key, now) for key in present}
         for key, finding in present.items():

@@ -208,6 +208,16 @@ def test_no_progress_lines_follow_the_advice_for_a_partition_without_a_leader(ca
     assert node.said(10) == ["partition 3: being copied, 0 of 0 log entries"]
 
 
+def test_a_node_that_its_peers_refuse_advises_no_restore(caplog) -> None:
+    node = Observed(caplog)
+    node.reports.refused_by |= {2, 3}
+    node.findings = [Finding("no_leader", "critical", "none", "restore", (2, 3))]
+    assert node.said() + node.said(10) == []
+    node.connect(2)
+    node.said()
+    assert node.said(3) == ["no_leader: none. To do: restore"]
+
+
 def test_findings_that_last_are_logged_with_their_code(caplog) -> None:
     node = Observed(caplog)
     spare = Finding("no_spare_voter", "warning", "no spare", "start node 3", (3,), (0,))
