@@ -75,7 +75,7 @@ async def test_from_the_first_key_to_its_removal(tmp_path):
         assert exported.stdout.startswith("exported 1 objects")
         seen = json.loads((await flo("namespace list --format json", FLO_KEY=key)).stdout)
         assert [each["namespace"] for each in seen["namespaces"]] == ["shop"]
-        assert "1 nodes" in (await flo("cluster status", FLO_KEY=key)).stdout
+        assert ": 1 node," in (await flo("cluster status", FLO_KEY=key)).stdout
 
         inside = {"FLO_SECRET_FILE": "secret", "FLO_NAMESPACE": "shop"}
         made = await flo("key create ops --allow admin --format json", **inside)

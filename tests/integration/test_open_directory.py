@@ -19,6 +19,7 @@ from flo._embedded import opener
 from flo._embedded.protocol import MessageReader
 from flo._util.unix_sockets import connect_private
 from flo.cli.embedded.openers import SIGTERM_WAIT_S
+from flo.cli.runs import worker_django
 from flo.sync import FloClient
 from tests.integration.opened_kit import HOLDER, SMALL, data, flo_command, hold, is_running, pid_of
 from tests.support.live_files import read_each
@@ -362,6 +363,13 @@ def test_a_worker_with_a_host_names_the_directory_of_its_project(tmp_path, setti
             finally:
                 worker.terminate()
                 worker.communicate()
+
+
+@pytest.mark.parametrize(("embedded", "named"), [("other", "data"), ("./data", None)])
+def test_a_worker_on_another_directory_names_that_of_its_project(monkeypatch, embedded, named):
+    for setting in ("data", {"directory": "data", "listen": "127.0.0.1:0"}):
+        monkeypatch.setattr(worker_django, "_project_setting", lambda it=setting: it)
+        assert worker_django.unserved_project_directory(embedded) == named
 
 
 @pytest.mark.nightly

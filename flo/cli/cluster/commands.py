@@ -165,7 +165,7 @@ def _print(views: NodeStatuses, partitions: list[PartitionSummary], found: "list
     where = f" on {cluster_steps.counted(len(machines), 'machine')}" if is_shared else ""
     spare = overview.tolerated_failures(views, partitions)
     echo(
-        f"cluster {first.get('cluster_id')}: {len(nodes)} nodes{where},"
+        f"cluster {first.get('cluster_id')}: {cluster_steps.counted(len(nodes), 'node')}{where},"
         f" {first.get('partition_count')} partitions, replication {first.get('replication')}",
         f"fault tolerance: {cluster_steps.counted(spare, 'node')} may fail",
         "",

@@ -50,12 +50,15 @@ def open_project_directory() -> None:
             raise ValidationError(str(error)) from error
 
 
-def portless_project_directory() -> object:
-    """The directory of the project's FLO_EMBEDDED if no host can reach its node, or None."""
+def unserved_project_directory(embedded: str | None) -> object:
+    """The directory of the project's FLO_EMBEDDED if this worker cannot reach its node, or None.
+    `embedded` is the worker's own directory."""
     setting = _project_setting()
     if isinstance(setting, Mapping):
-        return None if setting.get("listen") else setting.get("directory")
-    return setting
+        is_reachable = setting.get("listen") and embedded is None
+        setting = None if is_reachable else setting.get("directory")
+    is_own = setting and embedded and os.path.realpath(str(setting)) == os.path.realpath(embedded)
+    return None if is_own else setting
 
 
 def _project_setting() -> object:

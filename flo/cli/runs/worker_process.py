@@ -27,7 +27,7 @@ from flo.cli.common import output
 from flo.cli.common.connecting import access_hint
 from flo.cli.common.settings import Settings
 from flo.cli.runs.worker_app import load_app
-from flo.cli.runs.worker_django import open_project_directory, portless_project_directory
+from flo.cli.runs.worker_django import open_project_directory, unserved_project_directory
 from flo.cli.runs.worker_log import open_log
 from flo.cli.runs.worker_monitor import ProcessMonitor, run_in
 from flo.cli.runs.worker_options import WorkerOptions, take_assignment
@@ -76,8 +76,8 @@ def main() -> int:
         if settings.embedded is not None:
             open_project_directory()
         open_log(settings.output_format, options.log_level)
-        if settings.embedded is None and (directory := portless_project_directory()):
-            _logger.warning(_OF_DIRECTORY, settings.host, directory)
+        if directory := unserved_project_directory(settings.embedded):
+            _logger.warning(_OF_DIRECTORY, settings.embedded or settings.host, directory)
         # Each full collection would walk through all that has been imported, and stop the loop.
         gc.collect()
         gc.freeze()
