@@ -87,6 +87,7 @@ nav:
       - reference/findings.md
       - reference/alerts.md
       - reference/logs.md
+      - reference/install.md
       - reference/tuning.md
       - reference/recovery.md
       - reference/storage-performance.md
