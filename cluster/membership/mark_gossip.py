@@ -84,7 +84,7 @@ class SyncPositionGossip:
         self.bypassed: set[NodeId] = set()
         """The nodes without which this one has taken part in elections, before it knew its loss."""
         self.has_bypassed_earlier = False
-        """Whether it has done so in an earlier start."""
+        """Whether an earlier start has provably done so."""
         self.delays_replication = False
         """Whether this node has started among peers that lack a part of the history. Their leaders
         must not overwrite its replicas before an outdated node has named those to set aside."""
@@ -169,14 +169,16 @@ class SyncPositionGossip:
         own = self._own
         earlier = [it for it in self._marks.unconfirmed if it.start_id != own.start_id]
         repeats = [it for it in earlier if it.contradicts(mark)]
-        if mark.is_elsewhere(own):
-            if mark.last > own.moved_at:
-                self.fork = (
-                    f"node {sender} knows a later state of this node's data directory, at another"
-                    f" address: this directory is an outdated copy. {CLONE_ADVICE}"
-                )
-        elif repeats or (mark.start_id != own.start_id and mark.last > own.first):
-            self.has_bypassed_earlier |= any(it.start_id != mark.start_id for it in earlier[-1:])
+        is_elsewhere = mark.is_elsewhere(own)
+        if is_elsewhere and mark.last > own.moved_at:
+            self.fork = (
+                f"node {sender} knows a later state of this node's data directory, at another"
+                f" address: this directory is an outdated copy. {CLONE_ADVICE}"
+            )
+        elif repeats or (
+            not is_elsewhere and mark.start_id != own.start_id and mark.last > own.first
+        ):
+            self.has_bypassed_earlier |= bool(repeats)
             if self.has_bypassed_earlier or not self.delays_elections:
                 self.bypassed |= self._topology.document.nodes.keys() - self._heard
             self._marks.note_lost(mark.last)
@@ -216,7 +218,7 @@ class SyncPositionGossip:
             has_moved = is_direct and mark.address != known.address
             is_news = continues and (mark.last > known.last or has_moved)
             is_unproven = is_news and mark.start_id != known.start_id and not is_connected
-            if is_unproven and not mark.is_elsewhere(known):
+            if is_unproven:
                 self._superseded.setdefault(mark.incarnation, known)
             if self.delays_elections and (is_unproven or not continues):
                 self.delays_replication = True

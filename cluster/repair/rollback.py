@@ -104,7 +104,7 @@ class RollbackRecovery:
         """Those of them that are known to have had a leader without the absent nodes."""
         self._comparing: set[NodeId] = set()
         self._compared_at: dict[NodeId, float] = {}
-        self._conflicts: set[tuple[NodeId, int]] = set()
+        self._conflicts: dict[tuple[NodeId, int], ReplicaId] = {}
         self._leaderless: set[int] = set()
         self._unanswered: set[NodeId] = set()
         self._found: dict[int, list[ReplicaFacts]] = {}
@@ -179,16 +179,16 @@ class RollbackRecovery:
             if row is None or (own := self._facts_of(number)) is None:
                 continue
             other = _facts_in(row)
-            if not other.last.entry or (
-                number in unled and _may_be_behind(own, other, at_own_end.get(number))
-            ):
+            if self._conflicts.get((node, number), other.replica) != other.replica:
+                continue  # It has been set aside, and this is its successor.
+            if number in unled and _may_be_behind(own, other, at_own_end.get(number)):
                 continue
             with suppress(OSError, WalDamaged):
                 # An equal term proves nothing, so a compacted or unreadable entry is a conflict.
                 if entry_mark(self._data.wal.group(number), other.last.entry) == other.last:
                     continue
             if (node, number) not in self._conflicts:
-                self._conflicts.add((node, number))
+                self._conflicts[node, number] = other.replica
                 self._notify_until = now + _NOTIFY_S
             losers = [other.replica]
             if other.last.term > own.last.term:

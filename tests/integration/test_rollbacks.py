@@ -259,6 +259,9 @@ async def test_an_old_copy_and_a_lagging_node_drop_no_write_silently(
         await recovered(nodes)
         await doctor_says(nodes, "/diverged-1")
         found = await keys_of(nodes)
+    for node in (2, 3):
+        states = [each.name for each in nodes.data_dir(node).glob("diverged-*/state/*")]
+        assert len(states) == len(set(states)), "a partition was set aside twice"
     if elections != 1:  # Then either side may have the higher term.
         assert {f"{'first' if elections else 'second'}-{at}" for at in range(6)} <= found
     for node in (2, 3):

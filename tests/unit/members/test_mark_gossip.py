@@ -17,6 +17,7 @@ NODES = (1, 2, 3)
 class Cluster:
     def __init__(self, seed):
         self.rng, self.now, self.messages, self.running = Random(seed), 0.0, [], {}
+        self.addresses = dict(zip(NODES, NODES, strict=True))
         self.files = {node: MemoryStorage().create("marks") for node in NODES}
         self.run(*NODES)
 
@@ -37,6 +38,7 @@ class Cluster:
             document = SimpleNamespace(nodes=dict.fromkeys(NODES))
             topology = SimpleNamespace(node_id=node, document=document)
             marks, start_id = WalSyncPositions(self.files[node]), self.rng.getrandbits(62) | 1
+            marks.note_address(bytes.fromhex(f"{node:032}"), self.addresses[node])
             self.running[node] = SyncPositionGossip(
                 marks, f"{node:032}", start_id, topology, devices
             )
@@ -85,6 +87,13 @@ def test_restarts_accuse_nobody_and_hide_no_old_copy(first):
         cluster.files[1] = copy
         for _ in range(rng.choice([1, 2, 5, 10])):
             cluster.run(1, 2)
+        (lost,) = [
+            it for it in WalSyncPositions(cluster.files[3]).peers.values() if it.address == 1
+        ]
+        reached = WalSyncPositions(copy).batch
+        if reached >= lost.last and rng.random() < 0.5:
+            cluster.addresses[1] = 4
+            cluster.run(1, 2)
         cluster.start(*NODES)
         old, _, witness = cluster.running.values()
         for pair in rng.sample(list(combinations(NODES, 2)), 3):
@@ -92,8 +101,19 @@ def test_restarts_accuse_nobody_and_hide_no_old_copy(first):
             if 3 in pair:
                 assert witness.delays_replication, seed
         assert old.loss, seed
-        assert (old.has_bypassed_earlier, 3 in old.bypassed) == (True, True), seed
+        assert old.has_bypassed_earlier == (3 in old.bypassed) == (reached > lost.first), seed
         assert witness.outdated == {1}, seed
+
+
+def test_a_copy_that_has_not_served_has_bypassed_nobody():
+    cluster = Cluster(0)
+    cluster.run(1, 3)
+    copy = deepcopy(cluster.files[1])
+    cluster.run(1, 3)
+    cluster.files[1] = copy
+    cluster.run(*NODES)
+    assert cluster.running[1].loss
+    assert not cluster.running[1].bypassed
 
 
 def test_the_first_unconfirmed_starts_are_kept_until_all_nodes_have_met():
