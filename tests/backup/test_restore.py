@@ -194,8 +194,9 @@ async def test_at_takes_the_last_cut_up_to_that_time(old, tmp_path):
         return "--at", datetime.fromtimestamp(ms / 1000, UTC).isoformat()
 
     arguments = [old.backups, *at(old.last_ms - 1)]
-    async with restored(arguments, tmp_path / "a") as nodes, client_of(nodes, key=None) as client:
-        assert (nodes.report["at_ms"], nodes.report["notes"]) == (old.first_ms, [])
+    async with restored(arguments, tmp_path / "a") as nodes, client_of(nodes, old.key) as client:
+        (note,) = nodes.report["notes"]
+        assert (nodes.report["at_ms"], "restored too: web." in note) == (old.first_ms, True)
         assert await has_all(client)
         assert await client.kv.get("between") is None
     new = ("--data-dir", tmp_path / "b")
