@@ -87,6 +87,10 @@ _CHANGES_OF_21 = [
     "an event that was emitted in time wins against a rival sleep or timeout",
 ]
 
+_CHANGES_OF_22 = [
+    "each term has a random id, which states keep, and replicas compare their histories by them",
+]
+
 LEVELS: tuple[Level, ...] = (
     Level(3, "0.1.0", "A log without a LEVEL entry; founding.json has format 5."),
     Level(
@@ -176,6 +180,7 @@ LEVELS: tuple[Level, ...] = (
     ),
     Level(20, "0.18.0", "; ".join(_CHANGES_OF_20) + "."),
     Level(21, "0.19.0", "; ".join(_CHANGES_OF_21) + "."),
+    Level(22, "0.20.0", "; ".join(_CHANGES_OF_22) + "."),
 )
 """All levels that this program knows, in order."""
 
@@ -368,6 +373,9 @@ OVERDUE_SLEEPS: Final = 21
 
 UNREAD_INPUT: Final = 21
 """From this level on a run hands on or notes what it has not read, and a message can start it."""
+
+TERM_IDS: Final = 22
+"""From this level on each term has a random id, and a state has those of its history."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

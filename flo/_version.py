@@ -7,7 +7,7 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-__version__ = "0.19.1.dev0"
+__version__ = "0.20.0.dev0"
 
 COMMIT_FILE = "COMMIT"
 """File next to this module in packages built from a checkout, with the commit."""
