@@ -186,7 +186,7 @@ class NodeCore:
             async with asyncio.timeout(wait_s):
                 while is_closed() and not (self._failed or self._is_stopping):
                     # The identity is the last file of a first start.
-                    is_starting = self._data.is_new and not self._identity.identity()
+                    is_starting = self._data.is_new and not self._data.directory.identity
                     if not is_starting and parts.compaction.is_finished():
                         # When all threads have met, their earlier jobs are done.
                         meet, disk = Barrier(_DISK_THREADS).wait, self._executors[0]
@@ -433,9 +433,9 @@ class NodeCore:
         )
         self._network.on_guest = join_handler.receive
         self._identity = IdentityManager(
-            self._data.directory, self._parts.dispatcher, self._parts.groups, self._executors[0]
+            directory, self._parts.dispatcher, self._parts.groups, handler
         )
-        self._parts.describe.read_identity = self._identity.identity
+        self._parts.describe.read_identity = lambda: directory.identity
 
     def _look_at_replicas(self) -> list[ReplicaSample]:
         self._parts.election_log.flush()  # The log has an election before its result.
@@ -594,7 +594,7 @@ class NodeCore:
         self._schedule_tick()
         self._marks.tick()
         for node in list(self._handler.rejected):
-            self._network.disconnect(node, "the peer may run on a copy of a data directory")
+            self._network.disconnect(node, "the peer may run on a copy, or in another cluster")
         self._rollback.tick(delays_elections=self._marks.delays_elections)
         self._control_versions.tick(self._tick_due, is_founder=self._data.directory.is_founder)
         self._check_log()

@@ -21,6 +21,7 @@ from cluster.control.directory_files import (
     read_standing,
 )
 from cluster.control.joining import (
+    JOIN,
     JOIN_RESPONSE,
     REFUSED,
     STILL_LINKED,
@@ -30,6 +31,7 @@ from cluster.control.joining import (
 )
 from cluster.control.placement import effective_replication
 from cluster.errors import NodeRemovedError, StartError, removed_message
+from cluster.findings.nodes import ONE_CLUSTER, two_clusters
 from cluster.levels import MEMBERS, NEWEST, release_of
 from cluster.peers.identity import PeerIdentity
 from cluster.peers.join_connections import GUEST, OutgoingJoin
@@ -51,6 +53,7 @@ logger = logging.getLogger("flo.node")
 RESTORING: Final = "restore.part"
 _PAUSE_FIRST_S: Final = 0.1
 _PAUSE_MAX_S: Final = 1.0
+_COMPARE_S: Final = 1.5
 _TELL_EVERY_S: Final = 10.0
 _CONTACT_S: Final = 10.0
 """Openers wait no longer for a join while no peer responds."""
@@ -70,8 +73,9 @@ async def join(config: NodeConfig, report: Callable[[str, bool], None] | None = 
     await check_address_free(config.peer_listen, "--peer-listen")
     try:
         with closing(JoiningNodeDirectory(config.data_dir)) as directory:
-            join_response = await _JoinClient(config, directory.incarnation).until_answered(report)
-            directory.complete(join_response)
+            client = _JoinClient(config, directory.incarnation)
+            join_response = await client.until_answered(report)
+            directory.complete(join_response, client.cluster_identity)
             if id_of_joined(join_response.document, directory.incarnation):
                 write_sealed(config.data_dir / NEW_MEMBER_FILE, {}, sync_file)
     except DataDirectoryError as error:
@@ -189,6 +193,8 @@ class _JoinClient:
 
     def __init__(self, config: NodeConfig, incarnation: str) -> None:
         own = config.own
+        self.cluster_identity = ""
+        """That of the node which has responded last."""
         self._secret = config.secret
         self._addresses = [each for each in config.join if each != own.address]
         self._identity = PeerIdentity(
@@ -212,8 +218,9 @@ class _JoinClient:
         now = self._now
         begun_at, pause_s = now(), _PAUSE_FIRST_S
         while True:
+            conflict = await self._conflict()
             for address in self._addresses:
-                outcome = await self._ask(address)
+                outcome = conflict or await self._ask(address)
                 if isinstance(outcome, JoinResponse):
                     return outcome
                 told, again_at = self._told.get(address, ("", 0.0))
@@ -224,9 +231,27 @@ class _JoinClient:
             if report is not None:
                 is_heard = now() < self._answered_at + _CONTACT_S
                 problem = "its peers have not let it join yet" if is_heard else "no peer responds"
-                report(problem, is_heard)
+                report(conflict or problem, is_heard)
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, _PAUSE_MAX_S)
+
+    async def _conflict(self) -> str:
+        """Empty unless the given nodes belong to different clusters. Each refuses the question."""
+        if len(self._addresses) < 2:
+            return ""
+        visits = {at: OutgoingJoin(self._identity, self._secret, [JOIN]) for at in self._addresses}
+        asked = [each.ask(at) for at, each in visits.items()]
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_COMPARE_S):
+                await asyncio.gather(*asked, return_exceptions=True)
+        peers = [it.link.handshake.peer for it in visits.values()]
+        # A new lone founder lets no member rejoin, and gives up its identity when it is dialed.
+        told = {
+            it.node_id: it.cluster_identity
+            for it in peers
+            if it is not None and it.cluster_identity and not it.is_new
+        }
+        return f"{two_clusters(told)}: {ONE_CLUSTER}" if len(set(told.values())) > 1 else ""
 
     async def _ask(self, address: Address) -> JoinResponse | str:
         """The response, or why there is none yet. Raises StartError."""
@@ -242,8 +267,9 @@ class _JoinClient:
             )
             is_refused = isinstance(error, ConnectionRefusedError)
             return f"cannot connect: {str(error) or 'no answer'}{hint if is_refused else ''}"
-        answer = visit.answer
-        if answer is not None:
+        answer, peer = visit.answer, visit.link.handshake.peer
+        if answer is not None and peer is not None:
+            self.cluster_identity = peer.cluster_identity
             text = str(answer[1]) if len(answer) > 1 else ""
             now = self._answered_at = self._now()
             is_linked = answer[2:] == [STILL_LINKED]

@@ -114,6 +114,7 @@ class NodeAssembly:
         self._devices = devices
         self._handler = handler
         self.timing, self.duplicates = handler.timing, handler.duplicates
+        self.identities = handler.identities
         self._on_failure = on_failure
         group_config = group_config or GroupConfig(0, config.node_id, (config.node_id,))
         self._maker = PartitionFactory(

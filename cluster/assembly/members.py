@@ -78,7 +78,7 @@ class MembershipServices:
             self._reconciler = MembershipReconciler(
                 topology, parts.groups, self.registry, zone, machine
             )
-        handler.configurations.network = devices.network
+        handler.configurations.network = handler.identities.network = devices.network
         handler.on_refusal = self._refused
         topology.on_document.append(self._adopted)
         self._follow()

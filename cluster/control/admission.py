@@ -24,6 +24,7 @@ def own_identity(
         is_founder=directory.is_founder,
         is_untried=directory.is_untried,
         start_id=start_id,
+        cluster_identity=directory.identity,
     )
 
 

@@ -36,6 +36,7 @@ from cluster.control.bootstrap_config import (
 )
 from cluster.control.directory_files import (
     FOUNDING_FILE,
+    IDENTITY_FILE,
     MEMBERS_FILE,
     PEERS_FILE,
     DirectoryOwner,
@@ -43,8 +44,10 @@ from cluster.control.directory_files import (
     create_directory,
     forget_join,
     founding_of,
+    identity_content,
     lock_directory,
     read_founding_file,
+    read_identity,
     read_local_replicas,
     read_members,
     unlock_directory,
@@ -92,6 +95,8 @@ class DataDirectory:
     generation: int
     """0, or the unix time in milliseconds when a release before 0.12.0 created the directory to
     repair a lost disk. A higher generation replaces a lower one."""
+    identity = ""
+    """The random identity of its cluster (`cluster/membership/cluster_identity.py`), if known."""
     held: local_replicas.LocalReplicas
     document: MembershipDocument | None = None
     """The last one that was stored."""
@@ -220,6 +225,13 @@ class DataDirectory:
             except DataDirectoryError:
                 self.founding = former
                 raise
+            self.identity = ""
+
+    def set_identity(self, identity: str) -> None:
+        """Raises DataDirectoryError; the identity then holds until the node stops."""
+        self.identity = identity
+        content = identity_content(identity, self.founding, is_founder=self.is_founder)
+        self._write(IDENTITY_FILE, content)
 
     def remember_peer(
         self,
@@ -290,6 +302,8 @@ class DataDirectory:
     def succeed(self) -> None:
         """Gives up all bootstrap replicas, and forgets the peers: one that has accepted this
         directory as a founder may be emptied too. Raises DataDirectoryError."""
+        if self.identity and len(self.founding.zones) == 1:
+            self.set_identity("")  # It has drawn that alone.
         with self._held_lock:
             if self._peers:
                 self._write(PEERS_FILE, {})
@@ -298,6 +312,8 @@ class DataDirectory:
 
     def renew_replicas(self, partitions: Iterable[int]) -> None:
         """Gives replicas that have forgotten entries new ids. Raises DataDirectoryError."""
+        if self.identity:
+            self.set_identity(self.identity)  # The form of earlier releases would become invalid.
         with self._held_lock:
             numbers = dict(self.held.numbers)
             for at in numbers.keys() & partitions:
@@ -393,6 +409,7 @@ class DataDirectory:
         self.generation = cast("int", content["generation"])
         self._peers = cast("dict[str, _PeerRecord]", read_sealed(self.path / PEERS_FILE))
         self.held = read_local_replicas(self.path, content)
+        self.identity = read_identity(self.path, self.founding, is_founder=self.is_founder)
         self._has_holdings = content.get("has_holdings") is True
         if not self.is_founder and not (self.path / local_replicas.FILE).exists():
             self._hold(self.held)

@@ -31,6 +31,7 @@ from flo._util.system import sync_file
 FOUNDING_FILE: Final = "founding.json"
 PEERS_FILE: Final = "peers.json"
 MEMBERS_FILE: Final = "members.json"
+IDENTITY_FILE: Final = "identity.json"
 INITIALIZED: Final = "initialized"
 NEW_MEMBER_FILE: Final = "new-member"
 """Exists from a join with a new id until the node has met all earlier members."""
@@ -97,8 +98,8 @@ class JoiningNodeDirectory:
             self.close()
             raise
 
-    def complete(self, join_response: JoinResponse) -> None:
-        """Makes it a data directory without replicas; `founding.json` is the last file."""
+    def complete(self, join_response: JoinResponse, identity: str = "") -> None:
+        """Makes it a data directory without replicas, as soon as `founding.json` is written."""
         path, fsync = self._path, self._fsync
         write_sealed(path / PEERS_FILE, {}, fsync)
         write_sealed(
@@ -112,6 +113,9 @@ class JoiningNodeDirectory:
             join_response.node_id, self.incarnation, 0, join_response.founding, has_holdings=True
         )
         write_founding(path, owner, MEMBERS, fsync)
+        if identity:
+            content = identity_content(identity, join_response.founding, is_founder=False)
+            write_sealed(path / IDENTITY_FILE, content, fsync)
         with suppress(OSError):  # Nobody reads it any more.
             (path / _JOINING_FILE).unlink()
 
@@ -139,6 +143,24 @@ def read_members(directory: Path) -> MembershipDocument | None:
     """The stored document of members. Raises DataDirectoryError."""
     path = directory / MEMBERS_FILE
     return document_of(read_sealed(path)) if path.exists() else None
+
+
+def identity_content(
+    identity: str, founding: BootstrapConfig, *, is_founder: bool
+) -> dict[str, object]:
+    """Releases before 0.20.0 ignore the file once `is_founder` changes, and omit `is_kept`."""
+    basis = {"cluster_id": founding.cluster_id, "is_founder": is_founder}
+    return {**basis, "identity": identity, "is_kept": True}
+
+
+def read_identity(directory: Path, founding: BootstrapConfig, *, is_founder: bool) -> str:
+    """Empty if the file is missing, unreadable or outdated: the control partition restores it."""
+    with suppress(DataDirectoryError):
+        content = read_sealed(directory / IDENTITY_FILE)
+        is_current = content.get("is_kept") or content["is_founder"] == is_founder
+        if is_current and content["cluster_id"] == founding.cluster_id:
+            return str(content["identity"])
+    return ""
 
 
 def read_standing(directory: Path) -> DirectoryState | None:

@@ -1,7 +1,7 @@
 """The row of the control partition that holds the cluster's identity.
 
 The cluster id is derived from settings, so clusters that are founded alike share it. The identity
-is random, and lets clients tell such clusters apart.
+is random, and lets clients and nodes tell such clusters apart.
 """
 
 from __future__ import annotations
@@ -27,6 +27,12 @@ def identity_in(row: bytes, cluster_id: str) -> str:
     """Empty for the row that a restored cluster has inherited."""
     content = json.loads(row)
     return str(content["identity"]) if content["of"] == cluster_id else ""
+
+
+def stored_identity(cluster_id: str, txn: ReadTransaction) -> str:
+    """Empty if a state of the control partition has none."""
+    page = kv_scan(txn, 0, system_namespace(NAMESPACE), KEY, b"", limit=1, max_bytes=1 << 30)
+    return next((identity_in(it.value, cluster_id) for key, it in page.entries if key == KEY), "")
 
 
 def is_only_row(txn: ReadTransaction) -> bool:

@@ -264,6 +264,8 @@ class NodeHealth(NamedTuple):
     """Why."""
     duplicates: tuple[int, ...] = ()
     """Peers that run twice, with the same directory identity."""
+    other_cluster: str = ""
+    """Names the nodes and their identities, if it has heard of more than one."""
     legacy_secret: bool = False
     """Whether releases up to 0.12.0 take another secret from its secret file."""
     legacy_key: bool = False

@@ -6,6 +6,10 @@ from cluster.findings.rows import FindingDetails, listed
 CLOCKS_DIFFER_MS = 1_000
 DISTANT_MS = 100
 RELEASES_DIFFER_S = 86_400.0
+ONE_CLUSTER = (
+    "check the volumes, and restart each node on its data directory of the cluster that is to stay,"
+    " or on an empty one. Keep the other directories, which may have the only copy of some writes"
+)
 
 
 def unreachable(known: ClusterView) -> list[FindingDetails]:
@@ -53,6 +57,20 @@ def duplicated(known: ClusterView) -> list[FindingDetails]:
         )
         for node in sorted({node for each in known.nodes for node in each.vitals.duplicates})
     ]
+
+
+def two_clusters(identities: dict[int, str]) -> str:
+    """`identities` has the cluster identity of each node that knows one."""
+    nodes: dict[str, list[int]] = {}
+    for node, identity in sorted(identities.items()):
+        nodes.setdefault(identity, []).append(node)
+    named = ", ".join([f"{identity} on {listed('node', at)}" for identity, at in nodes.items()])
+    return f"nodes refuse each other, since they have the data of different clusters ({named})"
+
+
+def other_cluster(known: ClusterView) -> list[FindingDetails]:
+    told = {each.vitals.other_cluster for each in known.nodes}
+    return [FindingDetails(sentence, ONE_CLUSTER) for sentence in sorted(told) if sentence]
 
 
 def distant(known: ClusterView) -> list[FindingDetails]:

@@ -49,10 +49,12 @@ from cluster.findings.members import (
 )
 from cluster.findings.nodes import (
     DISTANT_MS,
+    ONE_CLUSTER,
     apart,
     clocks,
     distant,
     duplicated,
+    other_cluster,
     releases,
     unreachable,
 )
@@ -172,6 +174,15 @@ TABLE: tuple[FindingRule, ...] = (
         "a node's data directory is not recognized by the other nodes",
         _each(not_accepted),
         "start the node with its previous data directory, or with an empty one",
+    ),
+    FindingRule(
+        "other_cluster",
+        "critical",
+        "nodes have the data of different clusters, and refuse each other",
+        other_cluster,
+        ONE_CLUSTER,
+        pages=True,
+        is_lasting=True,
     ),
     FindingRule(
         "node_duplicated",

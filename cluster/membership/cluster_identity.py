@@ -5,20 +5,19 @@ With the copy a node can name its cluster from its first moment, also without a 
 
 from __future__ import annotations
 
-import logging
 import secrets
+from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from cluster.control.document import CONTROL
-from cluster.control.identity_row import KEY, encode_row, identity_in
+from cluster.control.identity_row import KEY, encode_row, identity_in, stored_identity
 from cluster.control.keys import NAMESPACE
 from cluster.gate.counts import OWN
 from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.services.control_calls import control_relay, read_row
 from cluster.services.multi_step import MultiStepExecution
-from cluster.storage.sealed_files import DataDirectoryError, read_sealed, write_sealed
-from flo._util.system import sync_file
+from cluster.state.errors import CorruptState
 from flo.wire.messages.engine import SystemKeyChange, SystemKeysCommit, SystemKeysRead
 from flo.wire.messages.node import ClusterIdentity
 from flo.wire.messages.run import ExpectedVersion
@@ -26,26 +25,15 @@ from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
-    from concurrent.futures import Executor
 
     from cluster.control.data_directory import DataDirectory
+    from cluster.membership.peer_handler import NodePeerHandler
     from cluster.partition.partition import Partition
     from cluster.primitives.operation import Answer
     from cluster.routing.dispatch import Dispatcher
     from cluster.services.multi_step import Script
 
-logger = logging.getLogger("flo.node")
-
-FILE: Final = "identity.json"
 _AGAIN_S: Final = 0.5
-
-
-class _IdentityCacheKey(NamedTuple):
-    """A copy is valid while these stay the same. A node whose disk was lost may have founded a
-    cluster of its own before it met the former one."""
-
-    cluster_id: str
-    is_founder: bool
 
 
 class IdentityManager:
@@ -59,72 +47,47 @@ class IdentityManager:
         directory: DataDirectory,
         dispatcher: Dispatcher,
         groups: Mapping[int, Partition],
-        disk: Executor,
+        handler: NodePeerHandler,
     ) -> None:
         self._directory = directory
         self._dispatcher = dispatcher
         self._groups = groups
-        self._disk = disk
-        self._path = directory.path / FILE
-        self._basis = self._present_basis()
-        self._identity = self._load()
-        self._is_confirmed = False
+        self._handler = handler
+        self._confirmed: tuple[str, bool] | None = None
         self._is_asking = False
         self._ask_at = 0.0
-
-    def identity(self) -> str:
-        """Empty while this node does not know it."""
-        basis = self._present_basis()
-        if basis != self._basis:
-            self._basis, self._identity, self._is_confirmed = basis, "", False
-        return self._identity
+        if not directory.identity and CONTROL in groups and not groups[CONTROL].is_stopped:
+            with suppress(CorruptState), groups[CONTROL].replica.view() as (txn, _):
+                handler.identities.learn(stored_identity(directory.founding.cluster_id, txn))
 
     def tick(self) -> None:
-        known, dispatcher = self.identity(), self._dispatcher
-        if self._is_confirmed or self._is_asking or dispatcher.now() < self._ask_at:
+        directory, dispatcher, basis = self._directory, self._dispatcher, self._basis()
+        if basis == self._confirmed or self._is_asking or dispatcher.now() < self._ask_at:
             return
         # A founder must not ask before the level allows a control partition.
         control = self._groups.get(CONTROL)
-        if self._basis.is_founder and (control is None or not control.group.leader):
+        if directory.is_founder and (control is None or not control.group.leader):
             return
         self._is_asking = True
         asked = ClientRequest(SystemKeysRead(NAMESPACE, 0, KEY), None, ProtocolLimits(protocol=OWN))
-        done = partial(self._answered, self._basis)
+        done = partial(self._answered, basis)
         execution = MultiStepExecution(control_relay(dispatcher), asked, dispatcher.timeout_s, done)
-        execution.begin(_read_or_write(self._basis.cluster_id, known or secrets.token_hex(16)))
+        proposed = directory.identity or secrets.token_hex(16)
+        execution.begin(_read_or_write(directory.founding.cluster_id, proposed))
 
-    def _answered(self, basis: _IdentityCacheKey, answer: Answer) -> None:
+    def _answered(self, basis: tuple[str, bool], answer: Answer) -> None:
         self._is_asking = False
         if not isinstance(answer, ClusterIdentity):
             self._ask_at = self._dispatcher.now() + _AGAIN_S
-        elif basis == self._present_basis():
-            self._is_confirmed = True
-            if answer.identity != self._identity:
-                self._identity = answer.identity
-                self._disk.submit(self._store, basis, answer.identity)
+        elif basis == self._basis():
+            self._confirmed = basis
+            self._handler.identities.learn(answer.identity)
+            self._handler.reject_strangers()
 
-    def _present_basis(self) -> _IdentityCacheKey:
-        return _IdentityCacheKey(self._directory.founding.cluster_id, self._directory.is_founder)
-
-    def _load(self) -> str:
-        try:
-            content = read_sealed(self._path) if self._path.exists() else {}
-        except DataDirectoryError:
-            logger.warning("%s is unreadable: the control partition will restore it", self._path)
-            return ""
-        basis = (content.get("cluster_id"), content.get("is_founder"))
-        return str(content["identity"]) if basis == self._basis else ""
-
-    def _store(self, basis: _IdentityCacheKey, identity: str) -> None:
-        """Blocks."""
-        try:
-            write_sealed(self._path, {**basis._asdict(), "identity": identity}, sync_file)
-        except DataDirectoryError as error:
-            logger.warning(
-                "cannot save the cluster identity to disk, so the node must fetch it again at "
-                "its next start: %s",
-                error,
-            )
+    def _basis(self) -> tuple[str, bool]:
+        """A response is valid while these stay the same. A node whose disk was lost may have
+        founded a cluster of its own before it met the former one."""
+        return self._directory.founding.cluster_id, self._directory.is_founder
 
 
 def _read_or_write(cluster_id: str, proposed: str) -> Script[Answer]:

@@ -12,6 +12,7 @@ from cluster.levels import MEMBERS, NODE_HEARTBEATS
 from cluster.membership.configuration_gossip import CONFIGURATIONS, ConfigurationGossip
 from cluster.membership.duplicates import DuplicateNodeDetector
 from cluster.membership.gossip import NEWS, PeerGossip
+from cluster.membership.identity_check import IDENTITY, IdentityCheck
 from cluster.membership.inbox import PeerMessageQueue
 from cluster.membership.mark_gossip import MARKS, SINCE_LEVEL, SyncPositionGossip
 from cluster.raft.configuration import FOUNDING
@@ -73,6 +74,7 @@ class NodePeerHandler:
         self.configurations = ConfigurationGossip(topology)
         self.linked: dict[NodeId, PeerIdentity] = {}
         """The connected nodes; some may have joined since this node's document of members."""
+        self.identities = IdentityCheck(directory, topology, clock, self.linked)
         self.on_refusal: Callable[[NodeId, PeerRefusal], bool] = _unanswered
         """Returns true if this node has drawn the consequence, so that no error is left."""
         self._directory = directory
@@ -87,7 +89,8 @@ class NodePeerHandler:
         self.marks: SyncPositionGossip | None = None
         self._has_lost_entries = False
         self._unjudged: set[NodeId] = set()
-        """The connected peers that may be clones; their first message decides."""
+        """The connected peers whose messages are not handled. Unless they are rejected, they may be
+        clones, and their first message decides."""
         self.rejected: set[NodeId] = set()
         """Those of them that are not admitted. The node closes their links."""
         self.broadcast = QueryBroadcaster(clock, self.timing)
@@ -132,14 +135,23 @@ class NodePeerHandler:
     def may_take_part(self, partition: int) -> bool:
         return partition in self._takes_part
 
+    def reject_strangers(self) -> None:
+        """Call it when this node or a peer may have learned the identity of its cluster."""
+        strangers = self.identities.strangers()
+        self._unjudged |= strangers
+        self.rejected |= strangers
+
     # --- PeerHandler ---
 
     def verify(self, identity: "PeerIdentity") -> "PeerRefusal | None":
         document = self._topology.document
-        refused = admit(self._directory, identity, document) or self._places.refuse(identity)
+        refused = self.identities.refuse(identity) or admit(self._directory, identity, document)
+        refused = refused or self._places.refuse(identity)
         refused = refused or self.duplicates.refuse(identity, self.linked.get(identity.node_id))
         self._topology.cluster_id = self._directory.founding.cluster_id  # It may be the peer's now.
         if refused is None:
+            self.identities.accepted(identity.node_id)
+            self.reject_strangers()
             self._upgrade.heard(identity.node_id, identity.level)
             self._verified[identity.node_id] = identity
             self.reports.knows(identity.node_id, identity.level)
@@ -151,6 +163,8 @@ class NodePeerHandler:
             self.marks.connected(node_id, identity.incarnation, identity.level)
             if identity.level >= SINCE_LEVEL:
                 self._unjudged.add(node_id)
+        self.identities.tell(node_id)  # It may have become known since the handshake began.
+        self.reject_strangers()
         self._places.connected(identity)
         self._upgrade.is_awaited |= not identity.is_founder
         try:
@@ -253,6 +267,10 @@ class NodePeerHandler:
         if kind == MARKS and self.marks is not None:
             self.marks.receive(node_id, message)
             self._has_lost_entries = bool(self.marks.loss or self.marks.fork)
+            return
+        if kind == IDENTITY:
+            self.identities.hear(node_id, message)
+            self.reject_strangers()
             return
         if kind == NEWS:
             self.news.hear(node_id, message)

@@ -136,6 +136,7 @@ class NodeMonitor:
             bootstraps_alone=len(config.members) == 1 and not config.join,
             outdated=any(each.group.members.is_outdated for each in self._parts.groups.values()),
             duplicates=self._parts.duplicates.found(),
+            other_cluster=self._parts.identities.conflict(),
             behind=self._level.behind(now),
             busy=self._busy.look(now),
             stalled=self._copies.look(now),

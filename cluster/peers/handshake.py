@@ -17,10 +17,11 @@ from collections.abc import Callable
 from enum import IntEnum
 from struct import Struct
 
+from cluster.levels import TERM_IDS
 from cluster.peers.certificate import Certificate, knows_tls, no_tls
 from cluster.peers.identity import (
+    CLUSTER_IDENTITY_BYTES,
     IDENTITY_BYTES,
-    SUPPLEMENT_BYTES,
     VERDICT_BYTES,
     IdentityError,
     PeerIdentity,
@@ -44,6 +45,8 @@ _OFFERS_TLS = 1
 """A flag. Releases before 0.8.0 have padding there, which they ignore but put under the proof."""
 _IS_LOCAL = 2
 """A flag, on a Unix socket alone."""
+_TELLS_CLUSTER = 4
+"""A flag: the supplement ends with the identity of the cluster, if both sides set it."""
 _HELLO_BYTES = _HELLO.size
 _MAC_BYTES = 32
 _PROOF_BYTES = IDENTITY_BYTES + _MAC_BYTES
@@ -116,6 +119,10 @@ class Handshake:
         self._identity = encode_identity(identity)
         self._supplement = encode_supplement(identity)
         flags = _IS_LOCAL if is_local else 0 if certificate is None else _OFFERS_TLS
+        self._of_cluster = b""
+        if identity.level >= TERM_IDS:
+            told = bytes.fromhex(identity.cluster_identity)
+            self._of_cluster, flags = told or bytes(CLUSTER_IDENTITY_BYTES), flags | _TELLS_CLUSTER
         self._hello = _HELLO.pack(_MAGIC, HANDSHAKE_VERSION, role, flags, nonce)
         self._transcript = b""
         self._has_proved = False
@@ -189,8 +196,9 @@ class Handshake:
             except OSError as error:
                 raise HandshakeError(no_tls(error)) from error
         if self.tls is not None or self.is_local:
-            self._identity += self._supplement
-            self._wanted += SUPPLEMENT_BYTES
+            supplement = self._supplement + (self._of_cluster if flags & _TELLS_CLUSTER else b"")
+            self._identity += supplement
+            self._wanted += len(supplement)
         else:
             # An earlier release knows one secret: most likely this whole file, else one line.
             self._secret = self._accepted[self._rejections % len(self._accepted)]

@@ -13,6 +13,8 @@ IDENTITY_BYTES = _IDENTITY.size
 _SUPPLEMENT = Struct("<16s???Q5x")
 """Follows the identity under TLS; earlier releases do not know it."""
 SUPPLEMENT_BYTES = _SUPPLEMENT.size
+CLUSTER_IDENTITY_BYTES = 16
+"""They follow the supplement if both releases know them; zeros for none."""
 
 _MESSAGE_BYTES_MAX = 508
 _VERDICT = Struct(f"<HH{_MESSAGE_BYTES_MAX}s")
@@ -51,6 +53,8 @@ class PeerIdentity(NamedTuple):
     """A founder that too few others have accepted for it to have voted. Told only under TLS."""
     start_id: int = 0
     """Random for each start of the node; 0 before release 0.18.0. Told only under TLS."""
+    cluster_identity: str = ""
+    """32 random hex digits; empty if unknown, and before release 0.20.0. Told only under TLS."""
 
 
 class RefusalCode(IntEnum):
@@ -118,8 +122,9 @@ def encode_supplement(identity: PeerIdentity) -> bytes:
 
 
 def with_supplement(identity: PeerIdentity, data: bytes) -> PeerIdentity:
-    """Any bytes of the right size are valid."""
-    digest, is_new, is_later, is_untried, start_id = _SUPPLEMENT.unpack(data)
+    """Any bytes of the right size are valid, with or without the cluster's identity."""
+    digest, is_new, is_later, is_untried, start_id = _SUPPLEMENT.unpack_from(data)
+    of_cluster = data[SUPPLEMENT_BYTES:]
     text = digest.hex() if any(digest) else ""
     return identity._replace(
         founding_digest=text,
@@ -127,6 +132,7 @@ def with_supplement(identity: PeerIdentity, data: bytes) -> PeerIdentity:
         is_founder=not is_later,
         is_untried=is_untried,
         start_id=start_id,
+        cluster_identity=of_cluster.hex() if any(of_cluster) else "",
     )
 
 

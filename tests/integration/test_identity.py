@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
+from cluster.control.directory_files import IDENTITY_FILE as FILE
 from cluster.control.document import CONTROL
-from cluster.membership.cluster_identity import FILE
 from cluster.storage.wal_config import WalConfig
 from flo import FloClient
 from tests.backup.restore_kit import flo_json
