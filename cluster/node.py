@@ -106,6 +106,7 @@ class NodeCore:
         self.before_restart: Callable[[], None] = lambda: None
         self.after_restart: Callable[[], None] = lambda: None
         self._restarting: asyncio.Task[None] | None = None
+        self._guarded: dict[int, int] = {}
         self._is_stopping = self._is_closed = False
         self._client_port = config.listen.port
         self._command = command
@@ -349,7 +350,10 @@ class NodeCore:
             handler=handler,
             request_turn=self._parts.request_turn,
             lacking=self._parts.upgrade.lacking,
+            guarded=self._guarded,
         )
+        self._marks.on_rollback = self._rollback.guard_tails
+        self._parts.repairs.check_source = self._rollback.check_source
         self._parts.keep_reserve()
         self._network.memory = self.router.admission.memory
         self._network.memory.spill_folder = config.data_dir

@@ -125,6 +125,7 @@ class NodeAssembly:
             node_heartbeats=handler.node_heartbeats,
             group_config=group_config.with_timeout(config.election_timeout_s),
             transfer_config=transfer_config,
+            compares_history=handler.compares_history,
         )
         self.election_log = self._maker.election_log
         self._clock = devices.clock

@@ -15,12 +15,14 @@ from cluster.util.byte_budget import ByteBudget
 from cluster.util.memory_budget import MemoryBudget
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from cluster.config.limits import Limits
     from cluster.control.devices import NodeEnvironment, NodeStorage
     from cluster.control.topology import Topology
     from cluster.partition.snapshot_transfer import TransferConfig
     from cluster.raft.heartbeats import NodeHeartbeats
-    from cluster.raft.types import GroupConfig
+    from cluster.raft.types import GroupConfig, NodeId
 
 
 class PartitionFactory:
@@ -36,7 +38,9 @@ class PartitionFactory:
         node_heartbeats: NodeHeartbeats,
         group_config: GroupConfig,
         transfer_config: TransferConfig | None,
+        compares_history: Callable[[NodeId], bool],
     ) -> None:
+        self._compares_history = compares_history
         self._topology = topology
         self._data = data
         self._devices = devices
@@ -73,6 +77,8 @@ class PartitionFactory:
             note_level=data.can_note_level,
             node_heartbeats=self._node_heartbeats,
             election_log=self.election_log,
+            term_starts=replica.term_starts,
+            compares_history=self._compares_history,
         )
         partition = Partition(
             number,

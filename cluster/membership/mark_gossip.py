@@ -20,6 +20,7 @@ from cluster.raft.messages import MalformedMessageError
 from cluster.storage.log_marks import PEERS_MAX, WalSyncPosition
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from concurrent.futures import Future
 
     from cluster.control.devices import NodeEnvironment
@@ -69,6 +70,10 @@ class SyncPositionGossip:
         self._superseded: dict[bytes, WalSyncPosition] = {}
         """Marks that a third node's report of a later start has replaced. Only their owner can tell
         whether that start continues them."""
+        self._contradicted: set[bytes] = set()
+        """The incarnations of which two starts have written the same batch."""
+        self.on_rollback: Callable[[], None] = lambda: None
+        """Called when another node turns out to have lost entries, even if it is down by now."""
         self._is_unconfirmed = False
         self._wait_until = inf
         self._send_at = self._sync_at = 0.0
@@ -133,6 +138,7 @@ class SyncPositionGossip:
     def receive(self, sender: NodeId, message: list[object]) -> None:
         """Raises MalformedMessageError."""
         self._admitted[sender] = self._readers.get(sender, b"")
+        was_outdated = sender in self.outdated
         match message:
             case [_, [_, _, _, _, _, _, _, list(starts), *_], *_]:
                 self._check_starts(sender, [_mark_of(each) for each in starts])
@@ -141,12 +147,16 @@ class SyncPositionGossip:
                 self._check(sender, mark)
             else:
                 self._learn(sender, mark)
+        if sender in self.outdated and not was_outdated:
+            self.on_rollback()
         self._heard.add(sender)
         self._end_delay()
 
     def tick(self) -> None:
         now, marks, devices = self._devices.clock.monotonic(), self._marks, self._devices
         self._end_delay()
+        if self._contradicted and len(self._admitted) + 1 >= len(self._topology.document.nodes):
+            self._forget_contradictions()
         if now >= self._send_at and marks.batch != self._own.last:
             self._send_at = now + NODE_HEARTBEAT_S
             self.announce()
@@ -164,6 +174,14 @@ class SyncPositionGossip:
             self._marks.note_unconfirmed(self._own)
         for node_id in self._readers:
             self._send(node_id, self._own)
+
+    def _forget_contradictions(self) -> None:
+        """The mark of a directory that no member has any more keeps only its end, which still
+        exposes an old copy. Otherwise each new link would report the same rollback again."""
+        for incarnation in self._contradicted - {*self._admitted.values()}:
+            self._contradicted.remove(incarnation)
+            if (known := self._marks.peers.get(incarnation)) is not None:
+                self._marks.note_peer(known._replace(first=known.last))
 
     def _check(self, sender: NodeId, mark: WalSyncPosition) -> None:
         own = self._own
@@ -206,6 +224,9 @@ class SyncPositionGossip:
         if known is None:
             is_news = is_direct or len(peers) < PEERS_MAX
         else:
+            if known.contradicts(mark) and not is_direct:
+                self._contradicted.add(mark.incarnation)
+                self.on_rollback()
             # A start that has lost batches must not replace the proof of that.
             continues = mark.start_id == known.start_id or mark.first >= known.last
             is_connected = mark.incarnation in self._admitted.values()

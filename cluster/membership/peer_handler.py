@@ -8,7 +8,7 @@ from cluster.control.data_directory import DataDirectory
 from cluster.control.node_id_guard import NodeIdGuard
 from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS as ACCESS_LEVEL
-from cluster.levels import MEMBERS, NODE_HEARTBEATS
+from cluster.levels import MEMBERS, NODE_HEARTBEATS, TERM_IDS
 from cluster.membership.configuration_gossip import CONFIGURATIONS, ConfigurationGossip
 from cluster.membership.duplicates import DuplicateNodeDetector
 from cluster.membership.gossip import NEWS, PeerGossip
@@ -134,6 +134,9 @@ class NodePeerHandler:
 
     def may_take_part(self, partition: int) -> bool:
         return partition in self._takes_part
+
+    def compares_history(self, node_id: "NodeId") -> bool:
+        return node_id in self.linked and self.linked[node_id].level >= TERM_IDS
 
     def reject_strangers(self) -> None:
         """Call it when this node or a peer may have learned the identity of its cluster."""

@@ -7,6 +7,7 @@ from contextlib import ExitStack, contextmanager
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final, cast
 
+from cluster.levels import TERM_IDS
 from cluster.partition.stored_state import StoredState, reported
 from cluster.primitives.redis.scripts.rounds import ScriptBatchExecution
 from cluster.raft.configuration import Configuration, decode_configuration
@@ -14,6 +15,7 @@ from cluster.state.errors import UnknownCommand
 from cluster.state.machine import read_configuration, write_configuration
 from cluster.state.parts import drop_parts, join_parts, joined_bytes, stage_part
 from cluster.state.store import LATER_TABLES, Table
+from cluster.state.term_starts import read_term_starts, write_term_start
 from cluster.state.yield_points import NO_YIELD_POINTS, YieldPoints
 from cluster.storage.records import (
     COMMANDS_KIND,
@@ -202,6 +204,11 @@ class Replica(StoredState):
         with self.view(whole=False) as (txn, _):
             data = read_configuration(txn)
         return None if data is None else decode_configuration(data)
+
+    @property
+    def term_starts(self) -> bytes:
+        with self.view(whole=False) as (txn, _):
+            return read_term_starts(txn)
 
     @property
     def due_ms(self) -> int:
@@ -439,6 +446,8 @@ class Replica(StoredState):
             self._machine.renumber(self._changes, data[1:])
         elif kind == NOOP_KIND:
             drop_parts(self._changes)  # Of the former leader.
+            if len(data) > 1 and self.level >= TERM_IDS:
+                write_term_start(self._changes, data[1:])
         else:
             raise UnknownCommand(
                 f"entry {entry.index} is of kind {kind}, which this version does not know: start"

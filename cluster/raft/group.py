@@ -16,6 +16,7 @@ from cluster.raft.core import ConsensusCore
 from cluster.raft.election import Election
 from cluster.raft.election_log import ElectionEventLogger
 from cluster.raft.heartbeats import NodeHeartbeats
+from cluster.raft.history import TermStart, encode_history
 from cluster.raft.inbound import InboundFilter
 from cluster.raft.journal import JournalAdapter
 from cluster.raft.legacy_repair import LegacyReplicaRepair
@@ -52,10 +53,10 @@ class RaftGroup:
     applied; it never exceeds the log's last index, nor precedes its base.
 
     `has_capacity` tells whether the connection to a peer can take more entries. `configuration` is
-    the last one that it has applied. A follower calls `note_level` to persist the new feature level
-    (the cluster's format version) before it accepts an entry that raises it; while that returns
-    false, it accepts none. Without `node_heartbeats`, per-group heartbeats never stop. The replicas
-    of a node share an `election_log`.
+    the last one that it has applied, and `term_starts` the history in its state. A follower calls
+    `note_level` to persist the new feature level (the cluster's format version) before it accepts
+    an entry that raises it; while that returns false, it accepts none. Without `node_heartbeats`,
+    per-group heartbeats never stop. The replicas of a node share an `election_log`.
     """
 
     def __init__(
@@ -72,7 +73,12 @@ class RaftGroup:
         note_level: Callable[[int], bool] = _always,
         node_heartbeats: NodeHeartbeats | None = None,
         election_log: ElectionEventLogger | None = None,
+        term_starts: bytes = b"",
+        compares_history: Callable[[NodeId], bool] = _always,
     ) -> None:
+        self._term_ids = Random(rng.getrandbits(64))
+        self._compares_history = compares_history
+        self._led_history = b""
         self.config = config
         self.is_leader = False
         """Equals `role is Role.LEADER`; cached, because a put reads it a dozen times."""
@@ -98,11 +104,12 @@ class RaftGroup:
             message_bytes=config.message_bytes,
             has_capacity=has_capacity,
             timing=self._node_heartbeats.timing,
+            history_for=self._history_for,
         )
         self._legacy_repair = LegacyReplicaRepair(
             config.group_id, log=log, outbox=self._outbox, replication=self._replication
         )
-        journal = JournalAdapter(log, applied_index, members)
+        journal = self._journal = JournalAdapter(log, applied_index, members, term_starts)
         self._inbound = InboundFilter(
             config=config,
             clock=clock,
@@ -157,6 +164,11 @@ class RaftGroup:
             commit_s = self.timing.commit_s(now, self.members.peers)
             self._recover_from = now + self.config.election_max_s + 4 * commit_s
             self._inbound.start_recovery(election)
+
+    def guard(self, index: int) -> None:
+        """Makes the replica stop before it gives up an entry up to `index`, as it does for
+        committed ones. After a rollback, a leader's log no longer proves that they were not."""
+        self._journal.guarded = min(index, self._log.last_index)
 
     def read(self, token: Token) -> None:
         """Requests a read index; the token is returned by `take_reads` or `take_lost_reads`.
@@ -291,6 +303,7 @@ class RaftGroup:
     def core_changed_role(self, old: Role, new: Role) -> None:
         self.is_leader = new is Role.LEADER
         if new is Role.LEADER:
+            self._journal.term_id, self._led_history = self._term_ids.getrandbits(63) | 1, b""
             self._replication.begin_term(self._clock.monotonic())
             self._election.leading()
         elif old is Role.LEADER:
@@ -332,6 +345,15 @@ class RaftGroup:
     def commit_index(self) -> int:
         """The last entry that is known to be committed and is synced on this replica."""
         return min(self._core.commit_index, self._log.durable_index)
+
+    @property
+    def kept_index(self) -> int:
+        """The last entry that is committed or guarded."""
+        return max(self.commit_index, self._journal.guarded)
+
+    @property
+    def history(self) -> list[TermStart]:
+        return self._journal.history()
 
     @property
     def base_index(self) -> int:
@@ -400,6 +422,10 @@ class RaftGroup:
         self._election.restart_deadline(self._clock.monotonic())
         if not self.members.peers:
             self._election.campaign_soon(self._clock.monotonic(), leader=0)
+
+    def _history_for(self, peer: NodeId) -> bytes:
+        self._led_history = self._led_history or encode_history(self.history)
+        return self._led_history if self._compares_history(peer) else b""
 
     def _members_changed(self) -> None:
         self._replication.sync_with_members()

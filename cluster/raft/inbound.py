@@ -17,6 +17,7 @@ from cluster.raft.configuration import (
     encode_configuration,
 )
 from cluster.raft.election import LogEnd
+from cluster.raft.history import TermStart, lacks, reuses_term
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import InvariantBrokenError, LogDivergedError, NodeId, Role
 from cluster.storage.records import CONFIGURATION_KIND
@@ -163,11 +164,14 @@ class InboundFilter:
     # --- append_entries, follower's side ---
 
     def _on_append(self, sender: NodeId, fields: list[object]) -> None:
+        history = messages.take_history(fields) if len(fields) == 7 else None
         append = messages.decode_append(fields)
         core, log = self._core, self._log
         if append.term < core.term:
             self._send_term(sender)
             return
+        if history is not None:
+            self._check_history(append.term, history)
         if append.term == core.term and core.leader not in (0, sender):
             raise InvariantBrokenError(
                 f"nodes {core.leader} and {sender} both lead term {core.term}"
@@ -219,9 +223,17 @@ class InboundFilter:
         if truncation is not None:
             self._report_truncation(sender, truncation)
 
+    def _check_history(self, leader_term: int, history: list[TermStart]) -> None:
+        """Raises LogDivergedError unless the leader may have all that this replica must keep."""
+        index = max(self._core.commit_index, self._journal.guarded)
+        if lacks(history, index, self._log.term_at(index) or 0):
+            raise LogDivergedError(f"the leader of term {leader_term} lacks entry {index}")
+        if reuses_term(history, self._journal.history()):
+            raise LogDivergedError(f"the leader of term {leader_term} has another history")
+
     def _check_committed(self, leader_term: int, index: int, term: int) -> None:
         """Raises LogDivergedError if the leader's entry at `index` is not the committed one."""
-        if index <= self._journal.committed:
+        if index <= max(self._journal.committed, self._journal.guarded):
             own = self._log.term_at(index)
             if (term > self._log.base_term) if own is None else (term != own):
                 raise LogDivergedError(

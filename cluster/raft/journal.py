@@ -10,8 +10,9 @@ acknowledge.
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from cluster.raft.history import TermStart, decode_history, encode_history
 from cluster.raft.types import InvariantBrokenError
-from cluster.storage.records import CONFIGURATION_KIND, HardState
+from cluster.storage.records import CONFIGURATION_KIND, TERMS_KEPT, HardState
 
 if TYPE_CHECKING:
     from cluster.raft.membership import Membership
@@ -31,8 +32,15 @@ class JournalAdapter:
     """Adapts a `GroupLog` to the core: has the methods of a `pysyncobj.journal.Journal`. The core
     sees terms, never payloads."""
 
-    def __init__(self, log: "GroupLog", applied_index: int, members: "Membership") -> None:
+    def __init__(
+        self, log: "GroupLog", applied_index: int, members: "Membership", term_starts: bytes = b""
+    ) -> None:
         self._log = log
+        self._applied_term_starts = term_starts
+        self.term_id = 0
+        """Set while the next entry opens a term of this replica."""
+        self.guarded = 0
+        """Entries up to here may have been acknowledged, although a leader lacks them."""
         self._members = members
         self.visible_last = log.last_index
         """The last index that the core sees: at most the log's last index, and equal to it between
@@ -70,10 +78,17 @@ class JournalAdapter:
             self.truncation = Truncation(idx, log.last_index, self._terms_from(idx), term)
             log.truncate_from(idx)
             self._members.truncated(idx)
+        if self.term_id:
+            command += encode_history([TermStart(term, idx, log.last_term, self.term_id)])
+            self.term_id = 0
         log.append(idx, term, command)
         self.visible_last = idx
         if command[0] == CONFIGURATION_KIND:
             self._members.added(command)
+
+    def history(self) -> list[TermStart]:
+        data = self._applied_term_starts + b"".join(self._log.term_starts.values())
+        return decode_history(data)[-TERMS_KEPT:]
 
     def _terms_from(self, first: int) -> list[int]:
         terms: list[int] = []

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, TypeGuard
 
 from cluster.levels import decode_level
 from cluster.raft.configuration import FOUNDING, decode_configuration
+from cluster.raft.history import START_BYTES, TermStart, decode_history
 from cluster.storage.records import (
     COMMANDS_KIND,
     CONFIGURATION_KIND,
@@ -212,9 +213,19 @@ def decode_append(fields: list[object]) -> Append:
             level = max(level, decode_level(data[1:])[0])
         elif kind == CONFIGURATION_KIND:
             _check_configuration(data, index, entry_term)
+        elif kind == NOOP_KIND and len(data) not in (1, 1 + START_BYTES):
+            raise MalformedMessageError(f"entry {index} has a malformed term id")
         last_term = entry_term
         entries.append((data, index, entry_term))
     return Append(term, sequence, commit, prev_index, prev_term, entries=entries, level=level)
+
+
+def take_history(fields: list[object]) -> list[TermStart]:
+    """Pops the seventh field of append_entries, which a leader adds until the follower replies."""
+    data = fields.pop()
+    if not isinstance(data, bytes) or len(data) % START_BYTES:
+        raise MalformedMessageError("malformed history in an append_entries message")
+    return decode_history(data)
 
 
 def _check_configuration(data: bytes, index: int, term: int) -> None:

@@ -56,7 +56,9 @@ class Replication:
         message_bytes: int,
         has_capacity: Callable[[NodeId], bool],
         timing: "LatencyTracker",
+        history_for: Callable[[NodeId], bytes],
     ) -> None:
+        self._history_for = history_for
         self._group_id = group_id
         self._log = log
         self._window_bytes = window_bytes
@@ -242,8 +244,9 @@ class Replication:
 
     @property
     def needing_snapshot(self) -> list[NodeId]:
-        """Connected followers that need a snapshot, as the log no longer has their next entry."""
-        return [follower.node for follower in self._linked if follower.needs_snapshot]
+        """Connected followers that need a snapshot, as the log no longer has their next entry. By
+        its reply, each has accepted this leader's history."""
+        return [it.node for it in self._linked if it.needs_snapshot and it.replied_on_connection]
 
     def has_more(self, peer: NodeId) -> bool:
         """Whether `peer` needs a snapshot, or entries that have not been sent yet."""
@@ -293,7 +296,8 @@ class Replication:
         follower = self._followers.get(peer)
         if follower is None:
             return
-        follower.replied_in_term, follower.match_index = True, 0
+        follower.replied_in_term = follower.replied_on_connection = True
+        follower.match_index = 0
         if reply.success:
             self._received(follower, reply.next_index - 1)
         elif self._is_reset(follower, reply):
@@ -311,6 +315,7 @@ class Replication:
             if not heartbeat and follower.next_index > self._log.last_index:
                 continue
             peer = follower.node
+            history = b"" if follower.replied_on_connection else self._history_for(peer)
             last_index = (
                 self._log.last_index
                 if follower.is_voter
@@ -333,7 +338,7 @@ class Replication:
                 and self._has_capacity(peer)
             ):
                 batch = self._batch(shared, follower.next_index, last_index, commit, term)
-                outgoing.append((peer, batch.message))
+                outgoing.append((peer, (*batch.message, history) if history else batch.message))
                 follower.in_flight.append((batch.last, batch.size))
                 follower.in_flight_bytes += batch.size
                 sent += batch.size
@@ -341,7 +346,7 @@ class Replication:
                 due = False
             if due:
                 message = self._encode(follower.next_index, [], commit, term)
-                outgoing.append((peer, message))
+                outgoing.append((peer, (*message, history) if history else message))
         return outgoing
 
     def _last_index_for_learners(self, commit: int, term: int) -> int:

@@ -70,8 +70,12 @@ class _SnapshotDownload:
         self._calls = calls
         self._least = max(partition.group.commit_index, partition.group.applied_index, 1)
         self._least = max(self._least, partition.group.base_index)
-        self._in_flight = self._next = self._piece_bytes = self._refusals = 0
+        self._next = self._piece_bytes = self._refusals = 0
+        self._in_flight = 1  # Until the source is checked.
         self._ask_at = 0.0
+
+    def checked(self, problem: str) -> None:
+        self._in_flight, self.problem = 0, self.problem or problem
 
     def go_on(self) -> None:
         if self._in_flight or self._calls.now() < self._ask_at:
@@ -159,6 +163,10 @@ class _DivergedReplica:
     is_recorded: bool = False
 
 
+def _any_source(_node: NodeId, _number: int, done: Callable[[str], None]) -> None:
+    done("")
+
+
 class ReplicaRepairer:
     """Copies a state for one replica at a time. Call `tick` after that of `installer`."""
 
@@ -180,6 +188,8 @@ class ReplicaRepairer:
         self._node_heartbeats = node_heartbeats
         self._data_dir = data_dir
         self._download: _SnapshotDownload | None = None
+        self.check_source: Callable[[NodeId, int, Callable[[str], None]], None] = _any_source
+        """See `RollbackRecovery.check_source`."""
         self._attempts: dict[int, _RepairAttempts] = {}
         self._rejected: dict[int, _DivergedReplica] = {}
         for number, partition in self._groups.items():
@@ -316,6 +326,7 @@ class ReplicaRepairer:
         if self._record(number):
             node = sources[(attempts.copies + attempts.refusals) % len(sources)]
             self._download = _SnapshotDownload(partition, node, self._calls)
+            self.check_source(node, number, self._download.checked)
         else:
             attempts.next_at = now + _REFUSED_MAX_S
 

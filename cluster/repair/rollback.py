@@ -15,13 +15,14 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from cluster.levels import ROLLBACKS, encode_level, release_of
 from cluster.partition.status import ReplicaStatus
 from cluster.raft.configuration import RecoveryElection, ReplicaId
+from cluster.raft.history import encode_history
 from cluster.raft.types import LogDivergedError
 from cluster.repair import rules
 from cluster.repair.rollback_files import record_rollback
 from cluster.repair.rules import EntryMark, ReplicaFacts
 from cluster.routing.node_calls import DIVERGED, LOG_ENDS
 from cluster.state.renumbering import RENUMBER_ENTRY, first_session
-from cluster.storage.records import LEVEL_KIND, RENUMBER_KIND
+from cluster.storage.records import LEVEL_KIND, RENUMBER_KIND, TERMS_KEPT
 from cluster.storage.wal_errors import WalDamaged
 from flo.wire.crc import crc32
 
@@ -45,6 +46,8 @@ _ANSWER_S: Final = 5.0
 _NOTIFY_S: Final = 2.0
 """Running nodes dial at least once a second, and act within `_ASK_EVERY_S`."""
 _BYPASSED_ANSWER_S: Final = 60.0
+_ANSWER_TERMS_MAX: Final = 16_384
+"""Of all histories in one response; they take 512 KiB."""
 _TERMS_APART: Final = 1_000_000
 """The lost part of the history has had fewer elections."""
 
@@ -56,28 +59,23 @@ def entry_mark(log: GroupLog, index: int) -> EntryMark:
     return EntryMark(log.term_at(index) or 0, index, checksum)
 
 
-def replica_facts(group: RaftGroup, log: GroupLog, stamp_ms: int = 0) -> ReplicaFacts:
-    committed, last = entry_mark(log, group.commit_index), entry_mark(log, group.last_index)
-    return ReplicaFacts(group.members.own, group.term, group.is_leader, committed, last, stamp_ms)
+def replica_facts(
+    group: RaftGroup, log: GroupLog, stamp_ms: int = 0, terms_max: int = TERMS_KEPT
+) -> ReplicaFacts:
+    ends = entry_mark(log, group.kept_index), entry_mark(log, group.last_index)
+    history = encode_history(group.history[-terms_max:])
+    return ReplicaFacts(group.members.own, group.term, group.is_leader, *ends, stamp_ms, history)
 
 
 def _facts_in(row: object) -> ReplicaFacts:
-    replica, term, is_leader, committed, last, stamp_ms, *_ = cast("Any", row)
+    replica, term, is_leader, committed, last, stamp_ms, *later = cast("Any", row)
     ends = EntryMark(*committed), EntryMark(*last)
-    return ReplicaFacts(ReplicaId(*replica), term, is_leader, *ends, stamp_ms)
-
-
-def _may_be_behind(own: ReplicaFacts, other: ReplicaFacts, at_own_end: object) -> bool:
-    """`at_own_end` describes the other log's entry that is nearest to the own last one; a node of
-    0.19.0 sends None."""
-    if own.last.entry >= other.last.entry or own.last.term > other.last.term:
-        return False
-    theirs = own.last if at_own_end is None else EntryMark(*cast("Any", at_own_end))
-    return theirs == own.last or None in (theirs.checksum, own.last.checksum)
+    return ReplicaFacts(ReplicaId(*replica), term, is_leader, *ends, stamp_ms, *later[:1])
 
 
 class RollbackRecovery:
-    """Call `tick` often. `lacking` tells why the cluster cannot go to a level."""
+    """Call `tick` often. `lacking` tells why the cluster cannot go to a level. `guarded` has the
+    results of `guard_tails`, and outlasts the restarts that set replicas aside."""
 
     def __init__(
         self,
@@ -89,7 +87,11 @@ class RollbackRecovery:
         handler: NodePeerHandler,
         request_turn: Callable[[int], None],
         lacking: Callable[[int], str | None],
+        guarded: dict[int, int],
     ) -> None:
+        self._guarded = guarded
+        for number in guarded.keys() & groups.keys():
+            groups[number].group.guard(guarded[number])
         self._topology = topology
         self._groups = groups
         self._data = data
@@ -125,6 +127,8 @@ class RollbackRecovery:
             for at, each in self._groups.items()
             if each.stop_cause.error_type is LogDivergedError
         }
+        if self.diverged:
+            self.guard_tails()
         before, self._leaderless = self._leaderless, set(filter(self._needs_leader, self._groups))
         numbers = tuple(sorted(before & self._leaderless))
         if numbers and not (self._unanswered or delays_elections):
@@ -135,8 +139,7 @@ class RollbackRecovery:
 
     def notify_bypassed(self, marks: SyncPositionGossip) -> bool:
         """For an outdated node that has had leaders without some nodes: compares its logs with
-        theirs. Raft would miss a conflict if a term was used twice, or a snapshot is sent. Call it
-        until it returns false."""
+        theirs, to their last entries. Call it until it returns false."""
         now, nodes = self._devices.clock.monotonic(), marks.bypassed
         if not self._notify_until:
             self._notify_until = now + _NOTIFY_S
@@ -153,45 +156,64 @@ class RollbackRecovery:
             return False
         if now > self._notify_until:
             return bool(self._comparing)
-        unled = [at for at in self._bypassed if at not in self._led and at in self._groups]
-        ends = [(at, self._groups[at].group.last_index) for at in unled]
         for node in sorted(nodes - self._comparing):
             # Asks again, since a replica that is still starting reports nothing.
+            compare = partial(self._compare, node, nodes)
             if now >= self._compared_at.get(node, -inf) + _ASK_EVERY_S and self._handler.calls.call(
-                node,
-                LOG_ENDS,
-                (*self._bypassed, *ends),
-                _BYPASSED_ANSWER_S,
-                partial(self._compare, node, nodes, unled),
+                node, LOG_ENDS, self._bypassed, _BYPASSED_ANSWER_S, compare
             ):
                 self._comparing.add(node)
         return True
 
-    def _compare(self, node: NodeId, absent: set[NodeId], unled: list[int], rows: Parts) -> None:
-        """Of two histories, the one with the higher term continues, and else the present one."""
+    def guard_tails(self) -> None:
+        """After a rollback, entries that are not known to be committed may have been acknowledged
+        all the same. A replica that would have to give them up is set aside instead."""
+        for number, partition in self._groups.items():
+            if not partition.group.is_leader:
+                self._guarded[number] = partition.group.last_index
+                partition.group.guard(partition.group.last_index)
+
+    def check_source(self, node: NodeId, number: int, done: Callable[[str], None]) -> None:
+        """Tells `done` why a stopped replica must not copy that node's state; "" if it may."""
+
+        def answered(rows: Parts) -> None:
+            problem = "" if rows else "the node has not told its history"
+            with suppress(OSError, WalDamaged):  # The node repairs a damaged log.
+                if rows and rows[0] is not None and number in self._groups:
+                    own = replica_facts(self._groups[number].group, self._data.wal.group(number))
+                    other = _facts_in(rows[0])
+                    if rules.have_two_histories(own, other):
+                        problem = "the two replicas have committed different entries"
+                        self._named_diverged |= {number} if other.is_leader else set()
+            done(problem)
+
+        if not self._handler.compares_history(node):
+            done("")
+        elif not self._handler.calls.call(node, LOG_ENDS, (number,), _ANSWER_S, answered):
+            answered(())
+
+    def _compare(self, node: NodeId, absent: set[NodeId], rows: Parts) -> None:
         now = self._devices.clock.monotonic()
         if node not in self._compared_at:
             self._notify_until = now + _NOTIFY_S
         self._compared_at[node] = now
         self._comparing.remove(node)
-        at_own_end = dict(zip(unled, rows[len(self._bypassed) :], strict=False))
         for number, row in zip(self._bypassed, rows, strict=False):
             if row is None or (own := self._facts_of(number)) is None:
                 continue
-            other = _facts_in(row)
+            other, own_entry = _facts_in(row), None
             if self._conflicts.get((node, number), other.replica) != other.replica:
                 continue  # It has been set aside, and this is its successor.
-            if number in unled and _may_be_behind(own, other, at_own_end.get(number)):
-                continue
             with suppress(OSError, WalDamaged):
-                # An equal term proves nothing, so a compacted or unreadable entry is a conflict.
-                if entry_mark(self._data.wal.group(number), other.last.entry) == other.last:
-                    continue
+                own_entry = entry_mark(self._data.wal.group(number), other.last.entry)
+            loser = rules.bypassed_loser(own, other, own_entry, had_leader=number in self._led)
+            if loser is None:
+                continue
             if (node, number) not in self._conflicts:
                 self._conflicts[node, number] = other.replica
                 self._notify_until = now + _NOTIFY_S
             losers = [other.replica]
-            if other.last.term > own.last.term:
+            if loser is own:
                 voters = self._groups[number].group.members.current.voters
                 losers = [each for each in voters if each.node not in absent]
                 self._named_diverged.add(number)
@@ -208,25 +230,17 @@ class RollbackRecovery:
         return all(each.node in linked or each.node == self._topology.node_id for each in voters)
 
     def _answer(self, asked: Parts, answer: Answer) -> None:
-        """A partition's number asks for its replica's facts, and with an index for that entry."""
-        rows = [self._facts_of(it) if isinstance(it, int) else self._entry_of(it) for it in asked]
-        answer(tuple(rows))
+        """Earlier releases also ask for single entries, and can do without a response."""
+        terms_max = 1 + _ANSWER_TERMS_MAX // max(len(asked), 1)
+        answer(tuple([self._facts_of(cast("int", each), terms_max) for each in asked]))
 
-    def _entry_of(self, place: object) -> EntryMark | None:
-        number, index = cast("tuple[int, int]", place)
-        if self._facts_of(number) is not None:
-            with suppress(OSError, WalDamaged):
-                return entry_mark(self._data.wal.group(number), index)
-        return None
-
-    def _facts_of(self, number: int) -> ReplicaFacts | None:
+    def _facts_of(self, number: int, terms_max: int = TERMS_KEPT) -> ReplicaFacts | None:
         """None unless the replica runs on intact data."""
         partition = self._groups.get(number)
         if partition and partition.takes_part and partition.status is ReplicaStatus.RUNNING:
             with suppress(OSError, WalDamaged):
-                return replica_facts(
-                    partition.group, self._data.wal.group(number), partition.replica.stamp_ms
-                )
+                log, stamp_ms = self._data.wal.group(number), partition.replica.stamp_ms
+                return replica_facts(partition.group, log, stamp_ms, terms_max)
         return None
 
     def _answered(self, node: NodeId, rows: Parts) -> None:
@@ -253,7 +267,7 @@ class RollbackRecovery:
             it for it in others if not newest.names(it.replica) and it.stamp_ms <= own.stamp_ms
         ]
         diverged = [
-            it for it in others if rules.may_diverge(it, newest_at, is_older_copy=it in older)
+            it for it in others if rules.may_diverge(own, it, newest_at, is_older_copy=it in older)
         ]
         for each in diverged:
             self._handler.calls.tell_all(DIVERGED, (number, *each.replica))

@@ -11,6 +11,7 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.partition.status import ReplicaStatus
+from cluster.raft.history import decode_history, lacks, reuses_term
 from cluster.raft.types import InvariantBrokenError
 from cluster.storage.wal_errors import WalDamaged, WalFailed
 
@@ -218,6 +219,8 @@ class ReplicaFacts(NamedTuple):
     last: EntryMark
     stamp_ms: int
     """The time of the last applied entry."""
+    history: bytes = b""
+    """Its latest terms; empty before release 0.20.0."""
 
 
 def newest(logged: Configuration, heard: Configuration) -> Configuration:
@@ -251,21 +254,75 @@ def without_leader(
     return tuple(dict.fromkeys([*present, own.replica]))
 
 
+def bypassed_loser(
+    own: ReplicaFacts, absent: ReplicaFacts, own_entry: EntryMark | None, *, had_leader: bool
+) -> ReplicaFacts | None:
+    """Chooses between the log of an old copy that has served, and that of a node which was absent.
+
+    Unless one log is a prefix of the other, the one with the lower term is set aside, and in a tie
+    the absent one. Their last entries count, which may have been acknowledged. `own_entry` is the
+    nearest to the absent log's end; a compacted or unreadable one proves nothing. `had_leader`
+    tells that the own log is known to have an entry of the time without that node.
+    """
+    if not absent.last.term or own_entry == absent.last or _has(own, absent, absent.last):
+        return None
+    is_shorter = own.last.entry < absent.last.entry and own.last.term <= absent.last.term
+    may_be_prefix = not (had_leader or _conflicts(absent, own, own.last))
+    if is_shorter and (may_be_prefix or _has(absent, own, own.last)):
+        return None
+    return own if absent.last.term > own.last.term else absent
+
+
+def have_two_histories(one: ReplicaFacts, other: ReplicaFacts) -> bool:
+    """Whether two replicas have provably committed different entries."""
+    first, second = (
+        [it for it in decode_history(each.history) if it.first <= each.committed.entry]
+        for each in (one, other)
+    )
+    return (
+        reuses_term(first, second)
+        or lacks(first, other.committed.entry, other.committed.term)
+        or lacks(second, one.committed.entry, one.committed.term)
+    )
+
+
+def _conflicts(holder: ReplicaFacts, owner: ReplicaFacts, mark: EntryMark) -> bool:
+    """Whether the ids of terms prove that the log of `holder` lacks this entry of `owner`."""
+    history = decode_history(holder.history)
+    is_reused = reuses_term(history, decode_history(owner.history))
+    return is_reused or lacks(history, mark.entry, mark.term)
+
+
+def _has(holder: ReplicaFacts, owner: ReplicaFacts, mark: EntryMark) -> bool:
+    """Whether they prove that it has the entry, or has compacted it."""
+    shared = set(decode_history(holder.history)).intersection(decode_history(owner.history))
+    has_term = any(each.term >= mark.term for each in shared)
+    return has_term and mark.entry <= holder.last.entry and not _conflicts(holder, owner, mark)
+
+
 def may_diverge(
-    other: ReplicaFacts, newest_at: Callable[[int], EntryMark], *, is_older_copy: bool
+    own: ReplicaFacts,
+    other: ReplicaFacts,
+    newest_at: Callable[[int], EntryMark],
+    *,
+    is_older_copy: bool,
 ) -> bool:
     """Whether a replica may have committed entries that the newest log lacks. `newest_at` describes
     the entry of that log which is nearest to an index.
 
-    Voters that have forgotten a term can use it again, so equal terms do not prove equal entries.
-    If the newest log is compacted too far to tell, an older copy is taken to be merely behind.
+    The ids of terms decide. Without them, equal terms do not prove equal entries, and if the newest
+    log is compacted too far to tell, an older copy is taken to be merely behind.
     """
+    if _conflicts(own, other, other.committed):
+        return True
     for mark in (other.committed, other.last):
         same = newest_at(mark.entry)
         has_checksums = mark.checksum is not None and same.checksum is not None
         if has_checksums and (mark.term, mark.entry) == (same.term, same.entry) and mark != same:
             return True
     committed, nearest = other.committed, newest_at(other.committed.entry)
+    if _has(own, other, committed):
+        return False
     if nearest.entry > committed.entry and is_older_copy:
         return committed.term > nearest.term
     return committed.term > 0 and (

@@ -21,6 +21,7 @@ from cluster.state.freeze import FREEZE_KEY
 from cluster.state.machine import CONFIGURATION_KEY, skip_numbers
 from cluster.state.renumbering import VERSIONS_APART, first_session, first_version
 from cluster.state.store import Table
+from cluster.state.term_starts import delete_term_starts
 from cluster.storage.files import DiskStorage, sync_path
 from cluster.storage.records import HardState
 from cluster.storage.sealed_files import write_sealed
@@ -109,6 +110,7 @@ def _write_snapshots(
             # the former cluster's id, so nodes ignore it.
             txn.delete(Table.META, CONFIGURATION_KEY)
             txn.delete(Table.META, FREEZE_KEY)
+            delete_term_starts(txn)
     finally:
         store.discard()
     snapshots = DiskSnapshots(snapshot_folder(paths[0], number), store.copy_to)

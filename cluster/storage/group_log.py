@@ -15,7 +15,9 @@ from cluster.storage.records import (
     ENTRY_KIND,
     HARD_STATE,
     HARD_STATE_KIND,
+    NOOP_KIND,
     RESET_KIND,
+    TERMS_KEPT,
     TRUNCATE,
     TRUNCATE_KIND,
     HardState,
@@ -63,6 +65,7 @@ class GroupLog:
         "is_full",
         "last_index",
         "last_term",
+        "term_starts",
         "touched",
     )
 
@@ -86,6 +89,9 @@ class GroupLog:
         decreases, and a vote never changes within its term."""
         self._compacted_terms: dict[int, int] = {}
         """The index of each term's last entry that this process has compacted."""
+        self.term_starts: dict[int, bytes] = {}
+        """By index, the content of the latest entries that open a term, also of those that this
+        process has compacted."""
         self._hard_state_lsn = 0
         self._sealed_index = 0
         """What `durable_index` becomes when the current WAL write completes; at most
@@ -377,8 +383,15 @@ class GroupLog:
         if term != self.last_term:
             self._entries.runs.append(index, term)
             self.last_term = term
+            self._note_term_start(index, data)
         self.last_index = index
         self._entries.add(RaftLogEntry(index, term, data), offset)
+
+    def _note_term_start(self, index: int, data: bytes) -> None:
+        if len(data) > 1 and data[0] == NOOP_KIND:
+            self.term_starts[index] = data[1:]
+            if len(self.term_starts) > TERMS_KEPT:
+                del self.term_starts[min(self.term_starts)]
 
     def _add_copy(self, entry: RaftLogEntry, offset: int) -> None:
         copy = self._copy
@@ -389,6 +402,7 @@ class GroupLog:
             self._copy_missing = entry.index - 1 if entry.index > self.first_index else 0
         copy.runs.append(entry.index, entry.term)
         copy.add(entry, offset)
+        self._note_term_start(entry.index, entry.data)
         if entry.index == self.last_index:
             copy.applied_index = self._entries.applied_index
             self._entries, self._copy, self.last_term = copy, None, entry.term
@@ -397,6 +411,7 @@ class GroupLog:
     def _drop_from(self, index: int) -> None:
         self._copy = None
         self._entries.truncate_from(index)
+        self.term_starts = {at: data for at, data in self.term_starts.items() if at < index}
         self.last_index = index - 1
         self.last_term = self._entries.runs.last_term
         self.durable_index = min(self.durable_index, index - 1)
@@ -410,6 +425,7 @@ class GroupLog:
     def _start_over(self, base_index: int, base_term: int) -> None:
         self._entries.start_over(base_index, base_term)
         self._compacted_terms.clear()
+        self.term_starts.clear()
         # Entries of the old log on disk no longer count, except up to its base, which is in a
         # snapshot.
         self.durable_index = min(self.durable_index, self.base_index)

@@ -36,7 +36,9 @@ _OLD_HEAD: Final = struct.Struct("<BHQHQQQQ")  # the same with the first index i
 COMMANDS_KIND: Final = 0
 """First byte of an entry's data, followed by encoded commands."""
 NOOP_KIND: Final = 1
-"""First byte of the empty entry with which a leader opens its term."""
+"""First byte of the entry with which a leader opens its term: see `cluster/raft/history.py`. Before
+release 0.20.0 it has no content, and its content is ignored."""
+TERMS_KEPT: Final = 256
 LEVEL_KIND: Final = 4
 """First byte of an entry that raises the partition's feature level: see `cluster/levels.py`. (2 and
 3 have other meanings in the consensus library, so peers must never send them.)"""

@@ -337,6 +337,7 @@ CASES = [
     (_nodes(vitals=NodeHealth(frozen=(1, 2))), "cluster_frozen", "partitions 1 and 2: frozen"),
     (_nodes(vitals=NodeHealth(full_maps=(1,))), "map_full", "node 3 refuses writes for"),
     (_nodes(vitals=NodeHealth(duplicates=(2,))), "node_duplicated", "node 2 runs twice"),
+    (_nodes(vitals=NodeHealth(other_cluster="nodes refuse")), "other_cluster", "nodes refuse"),
     (_nodes(vitals=NodeHealth(lacked_boot_id=True)), "no_boot_id", "node 3 rebuilt its state"),
     (
         _nodes(vitals=NodeHealth(engine_failures=3, engine_ending="was killed by SIGSEGV")),

@@ -113,6 +113,9 @@ def test_compaction_beyond_what_a_follower_is_sent_next_turns_to_a_snapshot() ->
     cluster.connect(1, 3)  # From what it acknowledged last.
     leader.log.compact(leader.log.last_index - 1)
     cluster.run((1, 2), rounds=5)
+    assert leader.group.needing_snapshot == [], "it has not compared the histories yet"
+    cluster.cut.clear()
+    cluster.run(rounds=5)
     assert leader.group.needing_snapshot == [3]
 
 
