@@ -8,8 +8,10 @@ import pytest
 
 from cluster.assembly.data import OpenNodeStorage
 from cluster.control.key_file import load_keys, store_keys
+from cluster.partition.status import ReplicaStatus
 from cluster.repair import rollback_files
 from cluster.repair.rollback import RollbackRecovery
+from cluster.storage.log_marks import MARKS_FILE
 from flo import FloClient, FloError
 from tests.backup.restore_kit import flo
 from tests.integration.kit import eventually
@@ -273,6 +275,50 @@ async def test_an_old_copy_and_a_lagging_node_drop_no_write_silently(
     assert {f"{tag}-{at}" for tag in ("first", "second") for at in range(6)} <= found
 
 
+async def absent_node_of_a_longer_history(nodes):
+    """Nodes 1 and 2 lack the writes "first" of the stopped node 3. They have compacted their logs
+    beyond them, have restarted since, and nobody can tell that node 1 runs on an old copy."""
+    await write(nodes, 6)
+    await plan_reached(nodes)
+    await all_level(nodes)
+    await nodes.stop(2)
+    shutil.copytree(nodes.data_dir(1), copy_of(nodes, 1))
+    await write(nodes, 6, tag="first")
+    await all_level(nodes)
+    await stop_without_hand_over(nodes)
+    (nodes.data_dir(3) / MARKS_FILE).unlink()
+    place_copies(nodes, nodes, 1)
+    await nodes.start(1, 2)
+    await write(nodes, 1000, tag="second")
+    await until(
+        lambda: all(it.group.base_index > 20 for it in nodes.running[1].partitions.values())
+    )
+    await stop_without_hand_over(nodes)
+    await nodes.start(1, 2)
+    await all_led(nodes)
+
+
+@pytest.mark.usefixtures("short_wait")
+@pytest.mark.nightly(after=1)
+@pytest.mark.parametrize("is_damaged", [False, True])
+async def test_the_histories_alone_save_the_writes_of_an_absent_node(tmp_path, is_damaged):
+    async with nodes_here(tmp_path) as nodes:
+        await absent_node_of_a_longer_history(nodes)
+        await nodes.start(3)
+        for partition in nodes.running[3].partitions.values() if is_damaged else ():
+            partition.transition(ReplicaStatus.AWAITING_COPY)
+        await until(lambda: len([*nodes.data_dir(3).glob("diverged-[0-9]/state/000?")]) == 2)
+        await plan_reached(nodes)
+        await all_level(nodes)
+        assert "first-0" not in await keys_of(nodes)
+    new, aside = tmp_path / "new/node-1", nodes.data_dir(3).glob("diverged-*")
+    await asyncio.to_thread(flo, "restore", "--salvage", *aside, "--data-dir", new)
+    async with nodes_here(new.parent, founders=1) as saved:
+        await check_written(saved, 6, tag="first")
+        histories = [each.group.history for each in saved.running[1].partitions.values()]
+        assert list(map(len, histories)) == [1, 1], "the terms of a restored cluster begin anew"
+
+
 @pytest.mark.nightly
 @pytest.mark.usefixtures("short_wait")
 async def test_a_key_stays_revoked_although_both_histories_have_one_term_and_version(tmp_path):
@@ -295,7 +341,10 @@ async def test_a_key_stays_revoked_although_both_histories_have_one_term_and_ver
         await until(lambda: names(2) == ["later", "revoked"])
         await nodes.stop(1)
         await nodes.start(3)
-        await until(lambda: names(2) == ["later"])
+        gate = nodes.running[2]._parts.access.gate
+        await until(lambda: [each.name for each in gate.table.keys] == ["later"])
+        await nodes.start(1)
+        await until(lambda: names(1) == names(2) == names(3) == ["later"])
 
 
 async def keys_of(nodes):

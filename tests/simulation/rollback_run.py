@@ -116,7 +116,9 @@ class RollbackRun(World):
         self.nodes = {node: RollbackNode(self, node) for node in ids}
         self.puts, self.acknowledged, self.aside, self.reports = 0, set(), set(), []
         self.known = {}
-        """By node and partition: the keys that it has known to be committed, and all that it had."""
+        """By node and partition: the keys that it knew to be committed, and all that it had."""
+        self.is_provable = False
+        """Whether an absent node knows that a copy lacks batches. A power cut can lose that."""
         self.overwritten = set()
         """The keys that a replica has given up without knowing them to be committed."""
 
@@ -237,12 +239,18 @@ class RollbackRun(World):
             self.put_back(node, disk)
         for node in present:
             self.restart(node)
+        own = [self.nodes[node].handler.marks._own for node in copied]
+        batches = {each.incarnation: each.first for each in own}
         self.run(draw.uniform(2, 5), puts=draw.choice((0, 0.1, 0.5)))
         self._disturb(present)
         self.stop(*[node for node in copied if draw.random() < 0.3])
         self.parted = set()
         for node in absent:
             self.restart(node)
+            marks = self.nodes[node].marks.peers
+            self.is_provable |= any(
+                marks[it].last > at for it, at in batches.items() if it in marks
+            )
             self.run(draw.uniform(0, 3), puts=0.05)
         self._disturb([node for node in ids if self.nodes[node].alive])
         for node in ids:
@@ -269,4 +277,5 @@ class RollbackRun(World):
             assert len(digests) == 1, f"the replicas of partition {number} differ"
             served |= keys_of(self.nodes[1], number)[0]
         self.lost = self.overwritten & self.acknowledged - served - self.aside
-        assert self.reports or self.aside or not self.lost, f"no report of {sorted(self.lost)}"
+        is_reported = self.reports or self.aside or not self.is_provable
+        assert is_reported or not self.lost, f"no report of {sorted(self.lost)}"

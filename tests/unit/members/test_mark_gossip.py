@@ -1,6 +1,7 @@
 """Peers expose an old copy of a directory, however often it has restarted without them."""
 
 from copy import deepcopy
+from functools import partial
 from itertools import combinations
 from random import Random
 from types import SimpleNamespace
@@ -17,6 +18,7 @@ NODES = (1, 2, 3)
 class Cluster:
     def __init__(self, seed):
         self.rng, self.now, self.messages, self.running = Random(seed), 0.0, [], {}
+        self.rollbacks = []
         self.addresses = dict(zip(NODES, NODES, strict=True))
         self.files = {node: MemoryStorage().create("marks") for node in NODES}
         self.run(*NODES)
@@ -42,6 +44,7 @@ class Cluster:
             self.running[node] = SyncPositionGossip(
                 marks, f"{node:032}", start_id, topology, devices
             )
+            self.running[node].on_rollback = partial(self.rollbacks.append, node)
 
     def link(self, one, other):
         self.running[one].connected(other, f"{other:032}", SINCE_LEVEL)
@@ -70,6 +73,7 @@ class Cluster:
         for _ in range(self.rng.randrange(12)):
             self.run(*self.rng.sample(NODES, self.rng.randint(1, 3)))
             assert not any(each.loss or each.outdated for each in self.running.values())
+            assert not self.rollbacks
 
 
 @pytest.mark.parametrize("first", range(0, 300, 15))
@@ -96,6 +100,7 @@ def test_restarts_accuse_nobody_and_hide_no_old_copy(first):
             cluster.run(1, 2)
         cluster.start(*NODES)
         old, _, witness = cluster.running.values()
+        cluster.rollbacks.clear()
         for pair in rng.sample(list(combinations(NODES, 2)), 3):
             cluster.link(*pair)
             if 3 in pair:
@@ -103,6 +108,7 @@ def test_restarts_accuse_nobody_and_hide_no_old_copy(first):
         assert old.loss, seed
         assert old.has_bypassed_earlier == (3 in old.bypassed) == (reached > lost.first), seed
         assert witness.outdated == {1}, seed
+        assert 3 in cluster.rollbacks, seed
 
 
 def test_a_copy_that_has_not_served_has_bypassed_nobody():
@@ -114,6 +120,29 @@ def test_a_copy_that_has_not_served_has_bypassed_nobody():
     cluster.run(*NODES)
     assert cluster.running[1].loss
     assert not cluster.running[1].bypassed
+
+
+def test_a_rollback_is_reported_without_the_old_copy_until_all_members_have_met():
+    def reports_at_a_link():
+        cluster.start(2, 3)
+        cluster.rollbacks.clear()
+        cluster.link(2, 3)
+        return 3 in cluster.rollbacks
+
+    cluster = Cluster(0)
+    assert not reports_at_a_link()
+    cluster.run(1, 3)
+    copy = deepcopy(cluster.files[1])
+    cluster.write()
+    cluster.files[1] = copy
+    cluster.run(1, 2)
+    assert reports_at_a_link()
+    cluster.write()
+    assert reports_at_a_link()
+    for each in cluster.running.values():
+        each._admitted[1] = b"its successor"
+    cluster.write()
+    assert not reports_at_a_link()
 
 
 def test_the_first_unconfirmed_starts_are_kept_until_all_nodes_have_met():

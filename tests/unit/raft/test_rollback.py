@@ -3,6 +3,7 @@
 from copy import deepcopy
 from dataclasses import replace
 from functools import partial
+from itertools import count
 from random import Random
 
 import pytest
@@ -14,12 +15,15 @@ from cluster.repair.rollback import entry_mark, replica_facts
 from tests.support.memory_files import MemoryStorage
 from tests.unit.raft.kit import Cluster, led_by_1
 
+_STARTS = count()
+
 
 def restart_on(member, storage, *, renewed=1):
     member.crash()
     member.storage = storage
     member.config = replace(member.config, replica_number=member.config.replica_number + renewed)
     member.start()
+    member.group._term_ids = Random(next(_STARTS))
 
 
 def survey(cluster, node):
@@ -92,16 +96,17 @@ def test_a_second_history_is_found(reuses_term):
     cluster.elect(1, (1, 2)).propose(b"new", b"newer")
     cluster.run((1, 2))
     assert (cluster[1].group.term == cluster[3].group.term) == reuses_term
-    facts = [replica_facts(cluster[node].group, cluster[node].log) for node in (2, 3)]
+    own, *others = [replica_facts(each.group, each.log) for each in cluster.members.values()]
     newest_at = partial(entry_mark, cluster[1].log)
-    assert [rules.may_diverge(each, newest_at, is_older_copy=False) for each in facts] == [
-        False,
-        True,
-    ]
-    if not reuses_term:
-        cluster.connect(1, 3)
-        with pytest.raises(LogDivergedError):
-            cluster.run()
+    for facts in (others, [each._replace(history=b"") for each in others]):
+        found = [rules.may_diverge(own, each, newest_at, is_older_copy=False) for each in facts]
+        assert found == [False, True]
+    assert [rules.have_two_histories(own, each) for each in others] == [False, True]
+    losers = [rules.bypassed_loser(own, each, None, had_leader=True) for each in others]
+    assert losers == [None, others[1]]
+    cluster.connect(1, 3)
+    with pytest.raises(LogDivergedError):
+        cluster.run()
 
 
 @pytest.mark.parametrize(
@@ -111,7 +116,8 @@ def test_a_second_history_is_found(reuses_term):
 def test_entries_below_the_newest_log_are_judged_by_term(term, is_older_copy, expected):
     end, base = rules.EntryMark(term, 10, 7), rules.EntryMark(3, 50, None)
     other = rules.ReplicaFacts(None, term, False, end, end, 0)
-    assert rules.may_diverge(other, lambda _: base, is_older_copy=is_older_copy) == expected
+    own = other._replace(committed=base, last=base)
+    assert rules.may_diverge(own, other, lambda _: base, is_older_copy=is_older_copy) == expected
 
 
 class History:
@@ -170,10 +176,10 @@ def test_random_rollbacks_keep_what_precedes_the_oldest_copy(first_seed):
             history.roll_back()
             for _ in range(15):
                 history.step()
-            count, members = len(history.committed), history.cluster.members.values()
+            before, members = len(history.committed), history.cluster.members.values()
             for _ in range(200):
                 history.step(has_faults=False)
-                if all(len(each.applied) > count for each in members):
+                if all(len(each.applied) > before for each in members):
                     break
             else:
                 pytest.fail(f"seed {seed}: nothing is committed after the rollback")
