@@ -782,6 +782,9 @@ class KVOperations:
         Rapid changes may be merged, but a key's latest state is always delivered. The watch
         survives outages while the client is open; only a permanent error ends it.
 
+        One client can have tens of thousands of watches. They share one request to each partition,
+        and a write costs only for the watches that it matches.
+
         After a long interruption, missed changes may no longer be retained. A prefix watch then
         yields an item with `compacted` set, followed by all current keys.
 
