@@ -576,7 +576,8 @@ class KVOperations:
         and a write costs only for the watches that it matches.
 
         After a long interruption, missed changes may no longer be retained. A prefix watch then
-        yields an item with `compacted` set, followed by all current keys.
+        yields an item with `compacted` set, followed by all current keys, also after a restore or
+        rollback. The watch of one key then yields its state, even with a lower version.
 
         Args:
             key: The key to watch.

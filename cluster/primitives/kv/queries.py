@@ -68,13 +68,13 @@ def wait_get(view: ReadView, args: Sequence[object]) -> Result:
     """Like `get`, but returns EMPTY when the call must wait.
 
     A wait for a change returns EMPTY first with new arguments, which hold the current version (0:
-    none), and then waits for a higher one.
+    none), and then waits for another one, which is lower after a rollback.
     """
     namespace, key, for_change, before = cast("tuple[bytes, bytes, bool, int]", tuple(args))
     record = find(view, namespace, key)
     if for_change and before == _UNRESOLVED:
         return EMPTY, (namespace, key, True, 0 if record is None else record.version)
-    if record is None or (for_change and record.version <= before):
+    if record is None or (for_change and record.version == before):
         return (EMPTY,)
     if record.head:
         return _get_with_head(view, record)

@@ -11,7 +11,7 @@ replica that leads can continue it:
 A response has the newest state of each changed key. What was written comes from the latest changes
 (`cluster.state.recent`). If they do not reach back far enough, a pass over the keys finds what has
 a newer version. Deleted keys cannot be found that way: then the caller is told that changes were
-lost, and gets all present keys again.
+lost, and gets all present keys again. The watch of a single key gets that key's state instead.
 
 A call has the replica follow its prefix (`cluster.state.watched`), so that it is woken by the
 changes that it matches, and never looks at others.
@@ -27,6 +27,7 @@ from cluster.primitives.kv.chunks import length_of, whole
 from cluster.primitives.kv.commands import live
 from cluster.primitives.kv.queries import marked
 from cluster.state.commands import EMPTY
+from cluster.state.renumbering import VERSIONS_APART
 from flo.wire.counters import COUNTER_MARK
 from flo.wire.status import Reason
 
@@ -144,12 +145,22 @@ def _has_lost(view: ReadView, asked: Watch, place: WatchCursor) -> bool:
     return not view.recent.floor(asked.name, True) <= place.gone <= view.recent.last
 
 
+def _knows(view: ReadView, asked: Watch, place: WatchCursor, version: int) -> bool:
+    """Whether the caller has this version of its single key, and no later one that was undone."""
+    if version >= place.written:
+        return version == place.written
+    # A restore or rollback leaves a gap in the revisions, and forgets the deletions before it.
+    floor = view.recent.floor(asked.name, True)
+    may_be_undone = place.written < floor and floor - version >= VERSIONS_APART
+    return place.written <= view.recent.last and not may_be_undone
+
+
 def _look_at_key(view: ReadView, asked: Watch, before: WatchCursor) -> list[Change]:
     """The state of a single key, if it may have changed. This needs no place: its version tells."""
     full, recent = asked.name[:-1], view.recent
     record = _find(view, full)
     if record is not None:
-        if record.version <= before.written <= recent.last:
+        if _knows(view, asked, before, record.version):
             return []
         asked.room -= len(full) + length_of(record)
         return [_written(view, asked.prefix, record)]
