@@ -9,8 +9,10 @@ from ironflow import IronflowError
 from cluster.engine.ironflow.kv import rows as kv_rows
 from cluster.engine.ironflow.kv import store as kv_store
 from cluster.engine.ironflow.kv import watch as kv_watch
+from cluster.state.renumbering import RENUMBER_ENTRY, first_session
+from cluster.storage.records import RENUMBER_KIND
 from flo import FloClient
-from tests.ironflow.conftest import BoundClient
+from tests.ironflow.conftest import BoundClient, running_node
 from tests.ironflow.stores_kit import take
 
 
@@ -114,3 +116,25 @@ async def test_a_config_watch_follows_one_document(client):
         patched, deleted = await take(watch, 2)
     assert (patched.data, patched.revision) == ({"a": 1, "b": 2}, second)
     assert (deleted.data, deleted.revision > second) == (None, True)
+
+
+@pytest.mark.parametrize("is_written", [False, True])
+async def test_a_watch_that_outlives_a_rollback_says_so(tmp_path, env, monkeypatch, is_written):
+    if not is_written:
+        monkeypatch.setattr(kv_watch, "BLOCK_MS", 20)
+
+    async def end_rollback(core):
+        core.partitions[0].group.propose(RENUMBER_ENTRY.pack(1, first_session(0)), RENUMBER_KIND)
+        core._parts.request_turn(0)
+
+    with running_node(tmp_path, partition_count=1) as served:
+        client = BoundClient(served.url, env)
+        client.kv_buckets({"name": "b"})
+        put(client, "k", 0)
+        async with aclosing(client.watch_kv("b")) as watch:
+            await take(watch, 1)
+            asyncio.run_coroutine_threadsafe(end_rollback(served.node._core), served.loop).result()
+            if is_written:
+                put(client, "k", 1)
+            with pytest.raises(IronflowError, match="returned to older data"):
+                await take(watch, 1)

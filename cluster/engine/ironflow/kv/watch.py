@@ -13,10 +13,14 @@ from cluster.engine.ironflow.calls import ApiError
 from cluster.engine.ironflow.kv import rows
 from cluster.engine.ironflow.kv.rows import BucketEntry, ChangeRecord
 from cluster.engine.ironflow.kv.store import READS_MAX, BucketStore, no_bucket
+from cluster.state.renumbering import VERSIONS_APART
+from flo._kv_watch import START
 from flo.functions._store.followers import id_after, position_of
 from flo.functions._store.gateway import BLOCK_MS
 from flo.wire.messages.engine_terms import system_key
+from flo.wire.messages.kv_watch import KvChanges, KvWatch
 from flo.wire.messages.stream import Records, StreamId, StreamInfo, StreamInfoResult, StreamRead
+from flo.wire.routing import partition_of_slot
 
 _RECORDS_MAX = 256
 
@@ -27,6 +31,7 @@ class _ChangePage(NamedTuple):
     last: StreamId
     feed: StreamInfoResult
     """From after the read."""
+    partition_revision: int
 
 
 class BucketWatcher:
@@ -39,6 +44,8 @@ class BucketWatcher:
         self._position = StreamId(0, 0)
         self._floor = 0
         """Entries up to this revision come from the keys, and later ones from the feed."""
+        self._revision = 0
+        """The highest one seen. Only a rollback leaves a large gap between two reads."""
         self._level_at = 0.0
         """Since this time the records were appended that the watch has not read."""
 
@@ -50,7 +57,7 @@ class BucketWatcher:
     async def begin(self) -> None:
         self._level_at = monotonic()
         self._position = (await _feed_of(self._store)).last
-        self._floor = await self._store.revision()
+        self._floor = self._revision = await self._store.revision()
 
     async def entries(self) -> AsyncGenerator[BucketEntry, None]:
         """Call `begin` first. Raises ApiError."""
@@ -98,6 +105,12 @@ class BucketWatcher:
                 f"the watch has fallen behind by about {rows.FEED_KEEP_S} s or"
                 f" {rows.FEED_BYTES_MAX >> 20} MiB of changes: watch again for the current values",
             )
+        if page.partition_revision - self._revision >= VERSIONS_APART:
+            raise ApiError(
+                "out_of_range",
+                "the cluster has returned to older data: watch again for the current values",
+            )
+        self._revision = max(self._revision, page.partition_revision)
         if page.last == position:
             self._level_at = asked_at
         self._position = page.last
@@ -138,9 +151,17 @@ async def _read(store: BucketStore, after: StreamId) -> _ChangePage:
         each._replace(entry=each.entry._replace(revision=revision))
         for each, revision in zip(changes, revisions, strict=True)
     ]
-    return _ChangePage(
-        numbered, page.records[-1].id if page.records else after, await _feed_of(store)
-    )
+    last = page.records[-1].id if page.records else after
+    reached = max(revisions, default=0) or await _partition_revision(store)
+    return _ChangePage(numbered, last, await _feed_of(store), reached)
+
+
+async def _partition_revision(store: BucketStore) -> int:
+    """Unlike `store.revision` it writes nothing: a new watch of any key responds with it."""
+    partition = partition_of_slot(store.slot, store.gateway.partition_count)
+    body = KvWatch(partition, store.gateway.namespace, store.home, True, START)
+    answer: KvChanges = await store.gateway.ask(body, store.slot)
+    return answer.place.written
 
 
 async def _revisions(store: BucketStore, marks: list[bytes]) -> list[int]:
