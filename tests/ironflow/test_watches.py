@@ -9,9 +9,10 @@ from ironflow import IronflowError
 from cluster.engine.ironflow.kv import rows as kv_rows
 from cluster.engine.ironflow.kv import store as kv_store
 from cluster.engine.ironflow.kv import watch as kv_watch
-from cluster.state.renumbering import RENUMBER_ENTRY, first_session
+from cluster.state.renumbering import RENUMBER_ENTRY, VERSIONS_APART, first_session
 from cluster.storage.records import RENUMBER_KIND
 from flo import FloClient
+from tests.backup.restore_kit import flo
 from tests.ironflow.conftest import BoundClient, running_node
 from tests.ironflow.stores_kit import take
 
@@ -138,3 +139,20 @@ async def test_a_watch_that_outlives_a_rollback_says_so(tmp_path, env, monkeypat
                 put(client, "k", 1)
             with pytest.raises(IronflowError, match="returned to older data"):
                 await take(watch, 1)
+
+
+async def test_a_watch_outlives_an_import(tmp_path, env):
+    with running_node(tmp_path / "node", partition_count=1) as served:
+        client, file = BoundClient(served.url, env), tmp_path / "keys.jsonl"
+        client.kv_buckets({"name": "b"})
+        before = put(client, "k", 0)
+        host = ("--host", f"127.0.0.1:{served.node._core.client_port}")
+        async with aclosing(client.watch_kv("b")) as watch:
+            await take(watch, 1)
+            commands = [("kv", "put", "a", "1"), ("export", file, "-n", "default")]
+            for words in (*commands, ("kv", "delete", "a"), ("import", file)):
+                ran = await asyncio.to_thread(flo, *words, *host)
+                assert ran.exit_code == 0, ran.stderr
+            after = put(client, "k", 1)
+            assert after > before + VERSIONS_APART
+            assert [each.revision for each in await take(watch, 1)] == [after]

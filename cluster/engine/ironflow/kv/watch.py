@@ -18,7 +18,7 @@ from flo._kv_watch import START
 from flo.functions._store.followers import id_after, position_of
 from flo.functions._store.gateway import BLOCK_MS
 from flo.wire.messages.engine_terms import system_key
-from flo.wire.messages.kv_watch import KvChanges, KvWatch
+from flo.wire.messages.kv_watch import KvChanges, KvWatch, KvWatchCursor
 from flo.wire.messages.stream import Records, StreamId, StreamInfo, StreamInfoResult, StreamRead
 from flo.wire.routing import partition_of_slot
 
@@ -45,7 +45,7 @@ class BucketWatcher:
         self._floor = 0
         """Entries up to this revision come from the keys, and later ones from the feed."""
         self._revision = 0
-        """The highest one seen. Only a rollback leaves a large gap between two reads."""
+        """The highest one seen. A rollback leaves a large gap after it, and so does an import."""
         self._level_at = 0.0
         """Since this time the records were appended that the watch has not read."""
 
@@ -105,7 +105,9 @@ class BucketWatcher:
                 f"the watch has fallen behind by about {rows.FEED_KEEP_S} s or"
                 f" {rows.FEED_BYTES_MAX >> 20} MiB of changes: watch again for the current values",
             )
-        if page.partition_revision - self._revision >= VERSIONS_APART:
+        known = KvWatchCursor(self._revision, self._revision, 0, None)
+        has_gap = page.partition_revision - self._revision >= VERSIONS_APART
+        if has_gap and (await _watch(self._store, known)).lost:
             raise ApiError(
                 "out_of_range",
                 "the cluster has returned to older data: watch again for the current values",
@@ -152,16 +154,16 @@ async def _read(store: BucketStore, after: StreamId) -> _ChangePage:
         for each, revision in zip(changes, revisions, strict=True)
     ]
     last = page.records[-1].id if page.records else after
-    reached = max(revisions, default=0) or await _partition_revision(store)
+    reached = max(revisions, default=0) or (await _watch(store, START)).place.written
     return _ChangePage(numbered, last, await _feed_of(store), reached)
 
 
-async def _partition_revision(store: BucketStore) -> int:
-    """Unlike `store.revision` it writes nothing: a new watch of any key responds with it."""
+async def _watch(store: BucketStore, place: KvWatchCursor) -> KvChanges:
+    """Of a prefix without keys. It tells the partition's revision without a write."""
     partition = partition_of_slot(store.slot, store.gateway.partition_count)
-    body = KvWatch(partition, store.gateway.namespace, store.home, True, START)
+    body = KvWatch(partition, store.gateway.namespace, store.home + b"\xff", False, place)
     answer: KvChanges = await store.gateway.ask(body, store.slot)
-    return answer.place.written
+    return answer
 
 
 async def _revisions(store: BucketStore, marks: list[bytes]) -> list[int]:
