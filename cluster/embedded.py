@@ -234,7 +234,7 @@ class Node:
 
     async def _take_over(self) -> None:
         # Import late, so that a program loads the server only when it runs one.
-        from cluster.assembly.takeover import wait_until_free
+        from cluster.assembly.takeover import wait_for_dead_owner, wait_until_free
         from cluster.engine.host.inline import InProcessEngine
         from cluster.node import NodeCore
 
@@ -244,6 +244,7 @@ class Node:
                 self._config, clock=self._clock, on_failure=self._fail, engine=InProcessEngine
             )
             try:
+                await wait_for_dead_owner(self._config.data_dir)
                 await self._core.join()
                 await self._start_core()
             except StartError as error:

@@ -62,6 +62,7 @@ from cluster.routing.isolation import Isolation
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.util.addresses import Address
 from cluster.util.clock import Clock, SystemClock
+from flo._util.directory_lock import REPLACED
 from flo.wire.crc import crc32
 from flo.wire.dialects import DIALECTS
 
@@ -135,6 +136,7 @@ class NodeCore:
         StartError and NodeRemovedError."""
         self._read_certificates()
         self._open()
+        self._data.directory.lock.warn_unless_local()
 
     def _open(self, loss: str = "") -> None:
         config = self._given_config
@@ -595,6 +597,10 @@ class NodeCore:
 
     def _tick(self) -> None:
         late_s = self._clock.monotonic() - self._tick_due
+        if self._data.directory.lock.is_lost():
+            self._parts.turns.stop()
+            self._fail(StartError(REPLACED))
+            return
         self._schedule_tick()
         self._marks.tick()
         for node in list(self._handler.rejected):

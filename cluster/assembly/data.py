@@ -167,17 +167,18 @@ class OpenNodeStorage:
     def close(self) -> None:
         """Closes everything, and marks the stores as cleanly closed."""
         self.checker.close()
+        is_lost = self.directory.lock.is_lost()  # Then the files are its successor's.
         for replica in reversed(self.replicas.values()):
-            replica.close()
+            replica.abandon() if is_lost else replica.close()
         for store in reversed(self._stores.values()):
-            store.close()
+            store.discard() if is_lost else store.close()
         if hasattr(self, "wal"):
             self.wal.close()
         self.marks.sync()
         self.marks.close()
         if self._storage is not None:
             self._storage.close()
-        self._crash.close()
+        self._crash.close(keeps_file=is_lost)
         self.directory.close()
 
     def note_level(self, level: int) -> None:
@@ -278,7 +279,8 @@ class OpenNodeStorage:
                 f"the log is missing: {folder} is gone or empty, but {data_dir} has been in use."
                 " Without its log this node would forget what it voted for and acknowledged"
             )
-        self._storage = DiskStorage(str(folder))
+        lock = self.directory.lock
+        self._storage = DiskStorage(str(folder), None if lock.is_local else lock.confirm)
         groups_max = max(config.wal.groups_max, self._partition_count + 1)
         share = volume_bytes(folder) // config.member_count
         sizes = fitted(replace(config.wal, groups_max=groups_max), share)

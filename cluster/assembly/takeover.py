@@ -3,12 +3,13 @@
 import asyncio
 import errno
 import logging
+from contextlib import closing
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from cluster.assembly.bootstrap import check_address_free
-from cluster.control.directory_files import lock_directory, unlock_directory
 from cluster.errors import StartError
-from cluster.storage.sealed_files import DataDirectoryError
+from flo._util.directory_lock import LOCK_FILE, DirectoryLock
 
 if TYPE_CHECKING:
     from cluster.config.node import NodeConfig
@@ -34,16 +35,29 @@ async def wait_until_free(config: "NodeConfig", error: StartError, wait_s: float
         await asyncio.sleep(_POLL_S)
         try:
             if number == errno.EWOULDBLOCK:
-                unlock_directory(lock_directory(config.data_dir))
+                await wait_for_dead_owner(config.data_dir)
             else:
                 others = (config.plain_listen, *(each.address for each in config.dialect_listen))
                 for address in (config.listen, config.peer_listen, *others):
                     if address is not None:
                         await check_address_free(address, "")
-        except (DataDirectoryError, StartError):
+        except StartError:
             continue
         return True
     return False
+
+
+async def wait_for_dead_owner(data_dir: Path) -> None:
+    """So that the start need not block the event loop for it. Raises StartError for a live one."""
+    try:
+        if (data_dir / LOCK_FILE).exists():
+            with closing(DirectoryLock(data_dir / LOCK_FILE)) as lock:
+                while not lock.claim():  # noqa: ASYNC110
+                    await asyncio.sleep(_POLL_S)
+    except BlockingIOError as error:
+        raise StartError(error.strerror) from error
+    except OSError:
+        return  # The start reports it.
 
 
 def _errno_of(error: BaseException | None) -> int | None:

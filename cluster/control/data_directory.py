@@ -131,7 +131,7 @@ class DataDirectory:
                 f"{listed(parameters.zones)}: give the node the id it has in the member list"
             )
         create_directory(path, fsync)
-        self._lock_fd = lock_directory(path)
+        self.lock = lock_directory(path)
         try:
             if parameters is None or (path / FOUNDING_FILE).exists():
                 self._load(parameters)
@@ -143,9 +143,7 @@ class DataDirectory:
 
     def close(self) -> None:
         """Unlocks the directory."""
-        if self._lock_fd >= 0:
-            unlock_directory(self._lock_fd)
-            self._lock_fd = -1
+        unlock_directory(self.lock)
 
     def keep_spares(self) -> None:
         """Keeps the copies of `spare_files.py` up to date from now on."""

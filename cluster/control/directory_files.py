@@ -2,7 +2,6 @@
 node that joins."""
 
 import errno
-import fcntl
 import os
 import secrets
 from collections.abc import Mapping
@@ -25,7 +24,7 @@ from cluster.storage.sealed_files import (
     sync_directory,
     write_sealed,
 )
-from flo._util.forks import forget, keep_from_children
+from flo._util.directory_lock import LOCK_FILE, DirectoryLock, process_locks
 from flo._util.system import sync_file
 
 FOUNDING_FILE: Final = "founding.json"
@@ -36,7 +35,6 @@ INITIALIZED: Final = "initialized"
 NEW_MEMBER_FILE: Final = "new-member"
 """Exists from a join with a new id until the node has met all earlier members."""
 _JOINING_FILE: Final = "joining.json"
-_LOCK_FILE: Final = "lock"
 # Files that an interrupted first start, or the file system, leaves in a directory without data.
 _FIRST_FILES: Final = (
     PEERS_FILE,
@@ -52,7 +50,7 @@ _HARMLESS: Final = {
     MEMBERS_FOLDER,
     SOCKETS_FOLDER,
     "embedded",  # The sockets, settings and log of a node that `FloClient.open` has started.
-    _LOCK_FILE,
+    LOCK_FILE,
     *_FIRST_FILES,
     *[f"{name}.tmp" for name in (*_FIRST_FILES, FOUNDING_FILE, KEYS_FILE)],
 }
@@ -87,7 +85,7 @@ class JoiningNodeDirectory:
         self._path = path
         self._fsync = fsync
         create_directory(path, fsync)
-        self._lock_fd = lock_directory(path)
+        self._lock = lock_directory(path)
         try:
             check_empty(path)
             joining = path / _JOINING_FILE
@@ -120,7 +118,7 @@ class JoiningNodeDirectory:
             (path / _JOINING_FILE).unlink()
 
     def close(self) -> None:
-        unlock_directory(self._lock_fd)
+        unlock_directory(self._lock)
 
 
 def state_folder(data_dir: Path, partition: int) -> Path:
@@ -262,26 +260,19 @@ def create_directory(path: Path, fsync: Fsync) -> None:
         ) from error
 
 
-def lock_directory(path: Path) -> int:
+def lock_directory(path: Path) -> DirectoryLock:
+    """Blocks while it is not known whether an owner on another machine is alive."""
     try:
-        fd = os.open(path / _LOCK_FILE, os.O_RDWR | os.O_CREAT, 0o600)
+        return process_locks.get(path) or DirectoryLock(path / LOCK_FILE).hold()
+    except BlockingIOError as in_use:
+        raise DataDirectoryError(in_use.strerror) from in_use
     except OSError as error:
         raise DataDirectoryError(
             f"cannot write to the data directory {path}: {error.strerror}. Choose a directory "
             "that this user may write"
         ) from error
-    try:
-        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError as error:
-        os.close(fd)
-        raise DataDirectoryError(
-            f"the data directory {path} is in use by another process: stop that node first, or "
-            "give this one its own directory"
-        ) from error
-    keep_from_children(fd)
-    return fd
 
 
-def unlock_directory(fd: int) -> None:
-    forget(fd)
-    os.close(fd)
+def unlock_directory(lock: DirectoryLock) -> None:
+    if lock not in process_locks.values():
+        lock.close()

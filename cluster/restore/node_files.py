@@ -1,7 +1,6 @@
 """Reads the data directory of a stopped node, and changes nothing in it."""
 
 import builtins
-import fcntl
 import os
 import re
 from contextlib import ExitStack, suppress
@@ -23,6 +22,7 @@ from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from cluster.storage.wal_errors import WalDamaged
 from flo._backup.files import BackupError
+from flo._util.directory_lock import LOCK_FILE, DirectoryLock
 
 FOUNDING = "founding.json"
 _TAILS_BYTES = 32 << 20
@@ -36,7 +36,7 @@ class NodeFiles:
     def __init__(self, path: Path, stack: ExitStack) -> None:
         self.path = path
         self._stack = stack
-        for lock in (path / "lock", path / "wal" / LOCK_NAME):
+        for lock in (path / LOCK_FILE, path / "wal" / LOCK_NAME):
             self._share(lock)
         try:
             founding = read_founding(path)
@@ -134,9 +134,7 @@ class NodeFiles:
 
     def _share(self, lock: Path) -> None:
         try:
-            descriptor = os.open(lock, os.O_RDONLY)
-            self._stack.callback(os.close, descriptor)
-            fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            self._stack.callback(DirectoryLock(lock, shared=True).hold().close)
         except (FileNotFoundError, NotADirectoryError):
             return  # A running node would have it.
         except BlockingIOError:

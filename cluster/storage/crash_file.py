@@ -64,12 +64,13 @@ class CrashFile:
                 faulthandler.enable(target)
                 self._target = weakref.ref(target)
 
-    def close(self) -> None:
+    def close(self, *, keeps_file: bool = False) -> None:
         if self._descriptor is None:
             return
         if self._target is not None and self._target() is not None:
             faulthandler.disable()
         os.close(self._descriptor)
         self._descriptor = None
-        with suppress(OSError):
-            self._path.unlink()
+        if not keeps_file:
+            with suppress(OSError):
+                self._path.unlink()

@@ -10,6 +10,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+from collections.abc import Callable
 from typing import Protocol
 
 from flo._util.forks import forget, keep_from_children
@@ -20,6 +21,8 @@ LOCK_NAME = "LOCK"
 NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 
 Bytes = bytes | bytearray | memoryview
+Guard = Callable[[], None]
+"""Raises `OSError` if this process may no longer write."""
 
 
 class File(Protocol):
@@ -167,12 +170,14 @@ class DirectoryInUse(Exception):
 class DiskFile:
     """A `File` on a POSIX file system."""
 
-    __slots__ = ("_descriptor",)
+    __slots__ = ("_descriptor", "_guard")
 
-    def __init__(self, descriptor: int) -> None:
-        self._descriptor = descriptor
+    def __init__(self, descriptor: int, guard: Guard | None = None) -> None:
+        self._descriptor, self._guard = descriptor, guard
 
     def write_at(self, offset: int, data: Bytes) -> None:
+        if self._guard is not None:
+            self._guard()
         written = os.pwrite(self._descriptor, data, offset)
         if written == len(data):
             return
@@ -211,6 +216,8 @@ class DiskFile:
         if self._descriptor < 0:  # the only call here that would raise ValueError instead
             raise OSError(errno.EBADF, os.strerror(errno.EBADF))
         sync_data(self._descriptor)
+        if self._guard is not None:
+            self._guard()  # A write that has stalled must not be acknowledged.
 
     def close(self) -> None:
         if self._descriptor >= 0:
@@ -227,7 +234,8 @@ class DiskStorage:
     process or another, has the lock; `close` or the end of the process releases it.
     """
 
-    def __init__(self, directory: str) -> None:
+    def __init__(self, directory: str, guard: Guard | None = None) -> None:
+        self._guard = guard
         self._create_directory(directory)
         self._directory_fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
         self._lock_fd = os.open(
@@ -253,20 +261,25 @@ class DiskStorage:
             os.close(parent)
 
     def open(self, name: str) -> DiskFile:
-        return DiskFile(os.open(name, os.O_RDWR, dir_fd=self._directory_fd))
+        return DiskFile(os.open(name, os.O_RDWR, dir_fd=self._directory_fd), self._guard)
 
     def create(self, name: str) -> DiskFile:
         flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC
-        return DiskFile(os.open(name, flags, mode=0o600, dir_fd=self._directory_fd))
+        return DiskFile(os.open(name, flags, mode=0o600, dir_fd=self._writable()), self._guard)
 
     def list(self) -> list[str]:
         return sorted(name for name in os.listdir(self._directory_fd) if name != LOCK_NAME)
 
     def rename(self, old: str, new: str) -> None:
-        os.rename(old, new, src_dir_fd=self._directory_fd, dst_dir_fd=self._directory_fd)
+        os.rename(old, new, src_dir_fd=self._writable(), dst_dir_fd=self._directory_fd)
 
     def remove(self, name: str) -> None:
-        os.remove(name, dir_fd=self._directory_fd)
+        os.remove(name, dir_fd=self._writable())
+
+    def _writable(self) -> int:
+        if self._guard is not None:
+            self._guard()
+        return self._directory_fd
 
     def sync_directory(self) -> None:
         sync_file(self._directory_fd)

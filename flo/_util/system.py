@@ -8,6 +8,7 @@ import asyncio
 import errno
 import io
 import os
+import re
 import select
 import signal
 import socket
@@ -91,6 +92,15 @@ def allocate(descriptor: int, nbytes: int) -> bool:
             return False
         raise
     return True
+
+
+def file_system_of(descriptor: int) -> str:
+    """The type of an open file's file system, such as "ext4"; empty if unknown, as on macOS."""
+    with suppress(OSError, IndexError):
+        mount = Path(f"/proc/self/fdinfo/{descriptor}").read_text().split("mnt_id:")[1].split()[0]
+        mounts = Path("/proc/self/mountinfo").read_text(errors="replace")
+        return str(re.findall(rf"(?m)^{mount} .*? - (\S+)", mounts)[0])
+    return ""
 
 
 def lock_folder(path: Path) -> int:

@@ -1,9 +1,8 @@
 """Checks whether a local cluster can run here, before any node starts."""
 
-import fcntl
 import os
 from collections.abc import Generator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
@@ -12,6 +11,7 @@ from cluster.control.data_directory import read_founding
 from cluster.control.spare_files import restore_from_spares
 from cluster.peers.secret import SecretError, create_secret_file
 from cluster.storage.sealed_files import DataDirectoryError
+from flo._util.directory_lock import DirectoryLock
 from flo.cli.up.errors import UpError
 from flo.cli.up.ports import DEFAULT_NODES, taken_port
 
@@ -30,22 +30,20 @@ def own(data_dir: Path) -> Generator[None]:
     """Creates the directory, and locks it against other `flo up` processes. Raises UpError."""
     try:
         data_dir.mkdir(parents=True, exist_ok=True)
-        descriptor = os.open(data_dir / _LOCK_FILE, os.O_RDWR | os.O_CREAT, 0o600)
-    except OSError as error:
-        raise UpError(
-            f"cannot write to the data directory {data_dir}: {error.strerror}. Pass another "
-            "--data-dir"
-        ) from error
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        yield
+        lock = DirectoryLock(data_dir / _LOCK_FILE).hold()
     except BlockingIOError as error:
         raise UpError(
             f"another `flo up` runs on {data_dir}: stop it first, or pass another --data-dir and "
             "--base-port"
         ) from error
-    finally:
-        os.close(descriptor)
+    except OSError as error:
+        raise UpError(
+            f"cannot write to the data directory {data_dir}: {error.strerror}. Pass another "
+            "--data-dir"
+        ) from error
+    with closing(lock):
+        lock.warn_unless_local()
+        yield
 
 
 def size_of(data_dir: Path, nodes: int | None, partitions: int | None) -> ClusterSize:
