@@ -12,6 +12,7 @@ from pathlib import Path
 from threading import Event, RLock
 
 from flo._embedded.protocol import FOLDER, FOUNDING_FILE, LOG_FILE, OPENERS_SOCKET, START_LOCK
+from flo._util.directory_lock import LOCK_FILE, DirectoryLock
 from flo._util.forks import forget, keep_from_children
 from flo._util.system import sync_folder
 from flo._util.unix_sockets import bind_private, connect_private
@@ -24,6 +25,7 @@ _PROGRAM = (
 `cluster.process.run` enables the garbage collector after the imports."""
 _NO_DATA = "it has no data yet. Check the path, or first open it in a program with FloClient.open"
 _LOCK_POLL_S = 0.01
+_EXIT_WAIT_S = 3.0  # A node that ends removes its sockets before it releases its lock.
 _LOG_END_BYTES = 4096
 
 _no_fork = RLock()
@@ -51,7 +53,11 @@ def create(directory: Path, *, may_bootstrap: bool) -> None:
 @contextmanager
 def start_lock(folder: Path, deadline: float, closed: Event) -> Iterator[None]:
     """Only its holder starts or replaces the node. Raises TimeoutError, and other OSErrors."""
-    descriptor = os.open(folder / START_LOCK, os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW, 0o644)
+    path, flags = folder / START_LOCK, os.O_CREAT | os.O_NOFOLLOW
+    try:
+        descriptor = os.open(path, flags | os.O_RDWR, 0o644)  # NFS needs that for the lock.
+    except OSError:  # The file may be root's, or the mount read-only.
+        descriptor = os.open(path, flags | os.O_RDONLY, 0o644)
     keep_from_children(descriptor)
     try:
         while not _try_lock(descriptor):
@@ -75,6 +81,10 @@ def connect_or_start(folder: Path, *, may_bootstrap: bool) -> tuple[socket.socke
         raise FileNotFoundError(_NO_DATA)
     _check_owner(folder)
     python, path = _interpreter(), [each for each in map(str, sys.path) if os.path.isabs(each)]
+    # The socket also refuses connections if its node runs on another machine.
+    lock = _lock_directory(folder.parent).hold()
+    lock.warn_unless_local()
+    lock.close(hands_over=True)
     with _no_fork, bind_private(folder / OPENERS_SOCKET) as listener:
         with open(folder / LOG_FILE, "ab") as log:
             # It forks and exits, so the node is no child: gunicorn would take it for a worker.
@@ -96,6 +106,15 @@ def last_log_line(folder: Path) -> str:
         log.seek(max(0, log.seek(0, os.SEEK_END) - _LOG_END_BYTES))
         return log.read().decode(errors="replace").splitlines()[-1]
     return ""
+
+
+def _lock_directory(directory: Path) -> DirectoryLock:
+    deadline = time.monotonic() + _EXIT_WAIT_S
+    while time.monotonic() < deadline:
+        with suppress(BlockingIOError):
+            return DirectoryLock(directory / LOCK_FILE)
+        time.sleep(_LOCK_POLL_S)
+    return DirectoryLock(directory / LOCK_FILE)
 
 
 def _interpreter() -> str:

@@ -140,8 +140,9 @@ class Opener:
             ) from None
         except OSError as error:
             remedy = ". Use a directory that this user owns" * isinstance(error, PermissionError)
+            cause = error.strerror if isinstance(error, BlockingIOError) else error
             raise ConnectionFailedError(
-                f"cannot open {self._directory}: {error}{remedy}"
+                f"cannot open {self._directory}: {cause}{remedy}"
             ) from error
         finally:
             self._disconnect()

@@ -1,17 +1,19 @@
 """The process of a directory's node. Its arguments are the directory and a listening socket."""
 
+import atexit
 import logging
 import os
 import signal
 import socket
 import sys
 import threading
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import NoReturn
 
 from flo._embedded.protocol import FOLDER
 from flo._lazy import import_without
+from flo._util.directory_lock import LOCK_FILE, DirectoryLock, process_locks
 from flo._util.shutdown import StopSignals
 from flo.cli.common.output import need_server
 from flo.cli.config.errors import ConfigurationError
@@ -33,6 +35,10 @@ def _run(directory: Path, listener: socket.socket) -> int:
     with StopSignals() as signals, ExitStack() as stack:
         server = OpenerServer(listener, directory / FOLDER)
         stack.callback(server.remove_sockets)
+        # Before the first response, at which the opener releases `start.lock`.
+        with suppress(OSError):  # The start reports it.
+            process_locks[directory] = DirectoryLock(directory / LOCK_FILE).hold()
+            atexit.register(process_locks[directory].close)
         # A service manager sends it to all processes, and the openers may have requests to finish.
         signal.signal(signal.SIGTERM, lambda *_: server.stop_after_openers())
         threading.Thread(target=server.run, name="flo openers", daemon=True).start()
