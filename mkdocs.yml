@@ -90,6 +90,7 @@ nav:
       - reference/install.md
       - reference/tuning.md
       - reference/recovery.md
+      - reference/shared-file-systems.md
       - reference/storage-performance.md
       - reference/errors.md
       - Limits:
