@@ -92,6 +92,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node's data directory is not recognized by the other nodes"
           description: "Run `flo doctor`. To do: start the node with its previous data directory, or with an empty one."
+      - alert: FloOtherCluster
+        expr: max by (job, code) (flo_findings{code="other_cluster"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+          page: "true"
+        annotations:
+          summary: "{{ $labels.job }}: nodes have the data of different clusters, and refuse each other"
+          description: "Run `flo doctor`. To do: check the volumes, and restart each node on its data directory of the cluster that is to stay, or on an empty one. Keep the other directories, which may have the only copy of some writes."
       - alert: FloNodeDuplicated
         expr: max by (job, code) (flo_findings{code="node_duplicated"}) > 0
         for: 5m

@@ -81,7 +81,6 @@ async def test_a_rolling_restart_onto_the_real_volumes_ends_with_the_real_data(t
 
 
 @pytest.mark.parametrize("joins", [False, True])
-@pytest.mark.nightly(after=1)
 async def test_an_empty_node_that_hears_two_identities_joins_neither(
     tmp_path, monkeypatch, caplog, joins
 ):
@@ -111,7 +110,6 @@ async def test_an_empty_node_that_hears_two_identities_joins_neither(
 
 
 @pytest.mark.parametrize("form", ["present", "earlier", "missing"])
-@pytest.mark.nightly(after=1)
 async def test_a_directory_knows_its_identity_without_peers_after_a_renewal(tmp_path, form):
     async with nodes_here(tmp_path) as nodes:
         identity = await identity_of(nodes)
