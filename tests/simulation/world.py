@@ -286,6 +286,9 @@ class World:
     def replace_disk(self, node_id: NodeId) -> None:
         """Loses all data on the disk of a stopped node."""
         self.faults["disk lost"] += 1
+        for number, nodes in enumerate(self.founding.replicas):
+            if nodes == (node_id,):  # Its partition begins anew.
+                self.committed.pop(number, None)
         self.nodes[node_id].new_disk(generation=int(self.clock.now * 1e6))
 
     def stop_failed(self) -> None:

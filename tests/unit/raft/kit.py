@@ -5,6 +5,7 @@ A turn has the order of `cluster/partition/turn.py`. A test may do its parts one
 look into, to hold back, to repeat.
 """
 
+import itertools
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
@@ -30,6 +31,7 @@ GROUP = 0
 WAL = WalConfig(segment_bytes=64 << 10, batch_bytes_max=16 << 10, groups_max=4)
 _APPLY_BYTES = 1 << 20
 _SETTLE_ROUNDS = 400
+_STARTS = itertools.count()
 
 Message: TypeAlias = list[object]
 
@@ -199,6 +201,15 @@ def small_messages(message_bytes: int = 80) -> Callable[[NodeId, tuple[NodeId, .
         return GroupConfig(0, node, replicas, message_bytes=message_bytes)
 
     return make
+
+
+def restart_on(member, storage, *, renewed=1):
+    """Unlike `Member.start`, it draws other term ids each time."""
+    member.crash()
+    member.storage = storage
+    member.config = replace(member.config, replica_number=member.config.replica_number + renewed)
+    member.start()
+    member.group._term_ids = Random(next(_STARTS))
 
 
 def numbered(count: int, prefix: str = "w") -> list[bytes]:

@@ -10,8 +10,7 @@ from cluster.raft.history import TermStart, decode_history, encode_history, lack
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import LogDivergedError
 from cluster.storage.records import NOOP_KIND, TERMS_KEPT
-from tests.unit.raft.kit import Cluster, led_by_1, numbered
-from tests.unit.raft.test_rollback import restart_on
+from tests.unit.raft.kit import Cluster, led_by_1, numbered, restart_on
 
 
 def extended(rng, log):

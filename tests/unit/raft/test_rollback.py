@@ -1,9 +1,7 @@
 """Replicas that return from older copies: `rules.without_leader` and the recovery election."""
 
 from copy import deepcopy
-from dataclasses import replace
 from functools import partial
-from itertools import count
 from random import Random
 
 import pytest
@@ -13,17 +11,7 @@ from cluster.raft.types import LogDivergedError
 from cluster.repair import rules
 from cluster.repair.rollback import entry_mark, replica_facts
 from tests.support.memory_files import MemoryStorage
-from tests.unit.raft.kit import Cluster, led_by_1
-
-_STARTS = count()
-
-
-def restart_on(member, storage, *, renewed=1):
-    member.crash()
-    member.storage = storage
-    member.config = replace(member.config, replica_number=member.config.replica_number + renewed)
-    member.start()
-    member.group._term_ids = Random(next(_STARTS))
+from tests.unit.raft.kit import Cluster, led_by_1, restart_on
 
 
 def survey(cluster, node):
