@@ -4,7 +4,7 @@ Objects of one key, queue or stream are sent in order, in batches; partitions wo
 """
 
 import asyncio
-from collections.abc import AsyncIterable, Iterable, Mapping
+from collections.abc import AsyncIterable, Callable, Iterable, Mapping
 from hashlib import blake2b
 from typing import TypeAlias, cast
 
@@ -57,6 +57,7 @@ _RUN_REFUSED = (
 )
 
 _Name: TypeAlias = tuple[int, bytes, bytes]
+_OnRow: TypeAlias = Callable[[Row, int], None] | None
 
 
 async def import_objects(
@@ -65,9 +66,11 @@ async def import_objects(
     source: str,
     *,
     overwrite: bool,
+    on_row: _OnRow = None,
 ) -> ImportResult:
-    """Writes the objects in their order. Raises FloError."""
-    work = _ImportJob(caller, source, IMPORT_REPLACE * overwrite)
+    """Writes the objects in their order. `on_row` gets the last row of each, and its outcome.
+    Raises FloError."""
+    work = _ImportJob(caller, source, IMPORT_REPLACE * overwrite, on_row)
     try:
         if isinstance(objects, Iterable):
             for each in objects:
@@ -91,8 +94,8 @@ def _rows_of(document: Mapping[str, object]) -> list[Row]:
 
 
 class _ImportJob:
-    def __init__(self, caller: RpcCaller, source: str, flags: int) -> None:
-        self._caller = caller
+    def __init__(self, caller: RpcCaller, source: str, flags: int, on_row: _OnRow) -> None:
+        self._caller, self._on_row = caller, on_row
         self._source = int.from_bytes(blake2b(source.encode(), digest_size=8).digest())
         self._flags = flags
         self._sending = asyncio.Semaphore(_BATCHES_MAX)
@@ -228,6 +231,8 @@ class _ImportJob:
 
     def _count(self, row: Row, outcome: int, why: str) -> None:
         self._counts[outcome] += 1
+        if self._on_row is not None:
+            self._on_row(row, outcome)
         if outcome in (EXISTS, REFUSED) and len(self._problems) < PROBLEMS_MAX:
             self._problems.append(f"{describe(row)} {why}")
 

@@ -151,6 +151,7 @@ class SettingsImport:
         self._caller = caller
         self._settings = settings
         self._overwrite = overwrite
+        self.dry_run = False
         self.changed = 0
         self.kept: list[str] = []
         """Describes each setting that the cluster has with another value."""
@@ -186,7 +187,7 @@ class SettingsImport:
         """An equal value is set again: an interrupted import may have missed some partitions."""
         if old is None or old == new or self._overwrite:
             self.changed += old != new
-            return True
+            return not self.dry_run
         queue = f"queue {decode_key(settings.queue)!r} in " if settings.queue else ""
         self.kept.append(f"{queue}namespace {decode_key(settings.namespace)!r} has another {what}")
         return False

@@ -23,6 +23,7 @@ from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo
 from flo.cli.transfer.export_backup import Backup, opened_backup
 from flo.cli.transfer.export_lines import ExportScope
+from flo.cli.transfer.import_conflicts import ImportConflicts
 from flo.cli.transfer.import_file import ImportFileReader, open_file
 from flo.client import FloClient
 from flo.exceptions import FloError, ValidationError
@@ -45,6 +46,13 @@ _GOES_ON = "flo: the import is incomplete: the same command resumes it"
     help="Replace existing objects and settings, except runs.",
 )
 @click.option("--partial", is_flag=True, help="Accept an incomplete file.")
+@click.option("--dry-run", is_flag=True, help="List what the cluster lacks, and import nothing.")
+@click.option(
+    "--conflicts",
+    type=click.Path(dir_okay=False, path_type=Path),
+    metavar="FILE",
+    help="Append to FILE the objects that are not imported and differ from the cluster's.",
+)
 @at_option
 @click.option(
     "--db",
@@ -67,6 +75,8 @@ def import_command(
     prefix: str,
     overwrite: bool,
     partial: bool,
+    dry_run: bool,
+    conflicts: Path | None,
     at: int | None,
     db: tuple[int, ...],
     match: str | None,
@@ -81,10 +91,12 @@ def import_command(
     settings that the source uses and the cluster lacks.
 
     Existing objects and differing settings stay, and cause exit code 1. After an interruption,
-    repeat the command: nothing is imported twice.
+    repeat the command: nothing is imported twice. --dry-run and --conflicts first read the
+    cluster's data, and exit with 1 only if something differs and cannot be imported.
 
     \b
     JSON: {"file", "written", "there", "existing", "left", "expired", "refused"}
+    With --dry-run or --conflicts: also "conflicts"
     From Redis: {"source", "written", "there", "existing", "expired",
         "refused", "different", "problems"}
 
@@ -95,6 +107,10 @@ def import_command(
     if at is not None and not is_backup:
         raise click.UsageError(
             "--at selects a restore point, so it needs a backup: pass the backup's directory"
+        )
+    if (dry_run or conflicts) and (url or is_backup or overwrite):
+        raise click.UsageError(
+            "--dry-run and --conflicts need an export file, and cannot be combined with --overwrite"
         )
     if str(file) == "redis" and len(url) == 1:
         if partial or "client.namespace" in settings.flags:
@@ -121,7 +137,8 @@ def import_command(
         raise click.UsageError("--db, --match and --into apply only to `flo import redis URL`")
     scope = ExportScope(settings.namespace if settings.has_namespace else None, prefix)
     if not is_backup:
-        _import_file(settings, file, scope, overwrite=overwrite, partial=partial)
+        found = ImportConflicts(conflicts, dry_run=dry_run) if dry_run or conflicts else None
+        _import_file(settings, file, scope, found, overwrite=overwrite, partial=partial)
     elif partial:
         raise click.UsageError(
             "--partial applies only to export files: for a damaged backup, select an earlier "
@@ -179,7 +196,13 @@ async def _counted(
 
 
 def _import_file(
-    settings: Settings, file: Path, scope: ExportScope, *, overwrite: bool, partial: bool
+    settings: Settings,
+    file: Path,
+    scope: ExportScope,
+    conflicts: ImportConflicts | None,
+    *,
+    overwrite: bool,
+    partial: bool,
 ) -> None:
     async def work(client: FloClient) -> int:
         with open_file(file, partial=partial) as stream:
@@ -190,10 +213,15 @@ def _import_file(
                 lines = ImportFileReader(stream, partial=partial)
                 wanted = selected(lines.settings, *scope.encoded())
                 stored = SettingsImport(client._open_caller(), wanted, overwrite=overwrite)
+                stored.dry_run = conflicts is not None and conflicts.dry_run
                 await stored.set_histories()
-                result = await client.import_objects(
-                    _wanted(lines, scope, progress), source=lines.source, overwrite=overwrite
-                )
+                objects = _wanted(lines, scope, progress)
+                if conflicts is None:
+                    result = await client.import_objects(
+                        objects, source=lines.source, overwrite=overwrite
+                    )
+                else:
+                    result = await conflicts.run(client, scope, objects, lines.source)
                 await stored.set_limits()
                 goes_on = False
             except (Malformed, ValidationError) as error:
@@ -208,7 +236,7 @@ def _import_file(
                 progress.clear()
                 if goes_on:
                     echo(_GOES_ON, err=True)
-        return _print_result(settings, file, result, stored)
+        return _print_result(settings, file, result, stored, conflicts)
 
     with_client(settings, work)
 
@@ -235,8 +263,37 @@ def _print_malformed(settings: Settings, file: Path, error: Exception, line: int
 
 
 def _print_result(
-    settings: Settings, file: Path, result: ImportResult, stored: SettingsImport
+    settings: Settings,
+    file: Path,
+    result: ImportResult,
+    stored: SettingsImport,
+    conflicts: ImportConflicts | None = None,
 ) -> int:
+    has_failed = _print_problems(result, stored) if conflicts is None else conflicts.report(stored)
+    document = {
+        "file": str(file),
+        "written": result.written,
+        "there": result.there,
+        "existing": result.existing,
+        "left": result.left,
+        "expired": result.expired,
+        "refused": result.refused,
+    }
+    verb = "would import" if stored.dry_run else "imported"
+    text = f"{verb} {result.written:,} objects"
+    if stored.changed:
+        text += f" and {stored.changed:,} setting{'s' * (stored.changed > 1)}"
+    if result.there:
+        text += f", {result.there:,} were there already"
+    if result.expired:
+        text += f", {result.expired:,} had expired"
+    if conflicts is not None:
+        document["conflicts"] = conflicts.count
+    output.print_result(document, text, settings.output_format)
+    return EXIT_NO if has_failed else EXIT_OK
+
+
+def _print_problems(result: ImportResult, stored: SettingsImport) -> bool:
     for problem in stored.kept[:PROBLEMS_MAX]:
         echo(f"flo: {problem}, which was not changed: --overwrite replaces it", err=True)
     for problem in result.problems:
@@ -249,21 +306,4 @@ def _print_result(
         )
     if result.refused:
         echo(f"flo: {result.refused:,} objects conflict with existing data", err=True)
-    document = {
-        "file": str(file),
-        "written": result.written,
-        "there": result.there,
-        "existing": result.existing,
-        "left": result.left,
-        "expired": result.expired,
-        "refused": result.refused,
-    }
-    text = f"imported {result.written:,} objects"
-    if stored.changed:
-        text += f" and {stored.changed:,} setting{'s' * (stored.changed > 1)}"
-    if result.there:
-        text += f", {result.there:,} were there already"
-    if result.expired:
-        text += f", {result.expired:,} had expired"
-    output.print_result(document, text, settings.output_format)
-    return EXIT_NO if result.existing or result.refused or stored.kept else EXIT_OK
+    return bool(result.existing or result.refused or stored.kept)
