@@ -16,6 +16,7 @@ from cluster.errors import StartError
 from cluster.peers.identity import RefusalCode
 from cluster.storage.sealed_files import DataDirectoryError, write_sealed
 from cluster.util.addresses import is_every_interface, is_this_machine
+from cluster.util.saved_writes import recovery_advice
 from flo._util.system import sync_file
 
 if TYPE_CHECKING:
@@ -33,8 +34,7 @@ logger = logging.getLogger("flo.members")
 MARK: Final = "second-cluster.json"
 KEEP_WRITES: Final = (
     "Do not delete the directory: only it has the writes that it has acknowledged. Move it to OLD, "
-    "and copy them with `flo restore OLD --data-dir saved`, `flo --embedded saved export "
-    "saved.jsonl` and, on the cluster, `flo import saved.jsonl`"
+    f"and copy them into the cluster: {recovery_advice('OLD')}"
 )
 WAIT_S: Final = 0.5
 """Covers `PeerConfig.first_node_redial_s` and two long round trips."""

@@ -1,5 +1,7 @@
 """Findings about members and the plan: spare voters, copies, zones and the control partition."""
 
+import re
+import shlex
 from collections.abc import Iterable, Sequence
 
 from cluster.findings.cluster_view import CONTROL_LED, CONTROL_UNLED, ClusterView, PartitionView
@@ -7,6 +9,7 @@ from cluster.findings.moves import CONTROL, PartitionMove
 from cluster.findings.nodes import release
 from cluster.findings.rows import RESTORE, FindingDetails, about, by_partition, listed
 from cluster.levels import MEMBERS, release_of
+from cluster.util.saved_writes import recovery_advice
 
 
 def no_spare(known: ClusterView) -> list[FindingDetails]:
@@ -238,10 +241,25 @@ def rolled_back(known: ClusterView) -> list[FindingDetails]:
         FindingDetails(
             "the cluster has continued from older copies of its data, so acknowledged writes may"
             f" be lost: see {each.vitals.rollback_files} on node {each.node}",
-            "check your application's latest writes, then delete these files; `flo restore"
-            " --salvage` reads the writes in a `diverged-N` folder",
+            "check your application's latest writes, then delete `rolled-back.txt`. Keep any"
+            " `diverged-N` folder: it may be the only copy of its writes, see `writes_set_aside`",
             (each.node,),
         )
         for each in known.nodes
         if each.vitals.rollback_files
+    ]
+
+
+def writes_set_aside(known: ClusterView) -> list[FindingDetails]:
+    """Reads the absolute paths in the text that nodes send since 0.19.0."""
+    return [
+        FindingDetails(
+            f"{path} on node {each.node} may hold acknowledged writes that the cluster lacks",
+            f"on the machine of node {each.node}, {recovery_advice(path)}. Finally, `mv"
+            f" {shlex.quote(path)} .` ends this finding",
+            (each.node,),
+        )
+        for each in known.nodes
+        for path in re.split(", (?=/)", each.vitals.rollback_files)
+        if path.rpartition("/")[2].startswith("diverged-")
     ]

@@ -6,8 +6,8 @@ from typing import Literal, NamedTuple, TypeAlias
 from cluster.findings.cluster_view import ClusterView, PartitionView
 
 Severity: TypeAlias = Literal["critical", "warning", "advisory"]
-"""`critical`: some requests fail now. `warning`: none does, but somebody should look.
-`advisory`: worth knowing, and the cluster counts as healthy."""
+"""`critical`: some requests fail now, or acknowledged writes are missing. `warning`: somebody
+should look. `advisory`: worth knowing, and the cluster counts as healthy."""
 
 RESTORE = "create a new cluster with `flo restore DIR --data-dir NEW`, where DIR is a backup"
 CAUSE_HIDDEN = "the cause is shown only to API keys that may read all namespaces"

@@ -44,6 +44,7 @@ from cluster.findings.members import (
     no_spare,
     rolled_back,
     upgrade_awaited,
+    writes_set_aside,
     zones_needed,
     zones_shared,
 )
@@ -265,12 +266,20 @@ TABLE: tuple[FindingRule, ...] = (
         is_lasting=True,
     ),
     FindingRule(
+        "writes_set_aside",
+        "critical",
+        "a node's `diverged-N` folder may hold acknowledged writes that the cluster lacks",
+        writes_set_aside,
+        "import the writes with the commands that `flo doctor` names, then move the folder away",
+        pages=True,
+    ),
+    FindingRule(
         "rolled_back",
         "advisory",
         "the cluster has continued from older copies of its data, so writes may be lost",
         rolled_back,
-        "check the latest writes, revoked API keys and whether keys are required, then delete the"
-        " named files",
+        "check the latest writes, revoked API keys and whether keys are required, then delete"
+        " `rolled-back.txt`",
         is_lasting=True,
     ),
     FindingRule(

@@ -88,6 +88,9 @@ class DiskMonitor:
         vitals = vitals if freer is None else freer.describe(vitals)
         if lacked_space and not vitals.repair_lacks_bytes:
             vitals = self._with_damaged_folders(vitals)
+        if vitals.rollback_files or now >= self._next_look:  # So that its findings end at once.
+            paths = rollback_files(self._folder)[:_NAMED_MAX]
+            vitals = vitals._replace(rollback_files=", ".join(map(_text_of, paths)))
         if now < self._next_look:
             return vitals
         self._next_look = now + EVERY_S
@@ -105,7 +108,6 @@ class DiskMonitor:
             snapshot_bytes=self.snapshot_bytes(),
             full_in_s=full_in_s(list(self._free)),
             slow_syncs_percent=self._slow_percent(),
-            rollback_files=", ".join(map(_text_of, rollback_files(self._folder)[:_NAMED_MAX])),
             lacked_boot_id=self._lacked_boot_id,
         )
 

@@ -200,6 +200,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node's settings would bootstrap a second cluster after the loss of its disk"
           description: "Run `flo doctor`. To do: restart the node with the peer addresses of other nodes in `--join`."
+      - alert: FloWritesSetAside
+        expr: max by (job, code) (flo_findings{code="writes_set_aside"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+          page: "true"
+        annotations:
+          summary: "{{ $labels.job }}: a node's `diverged-N` folder may hold acknowledged writes that the cluster lacks"
+          description: "Run `flo doctor`. To do: import the writes with the commands that `flo doctor` names, then move the folder away."
       - alert: FloRolledBack
         expr: max by (job, code) (flo_findings{code="rolled_back"}) > 0
         for: 5m
@@ -208,7 +217,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: the cluster has continued from older copies of its data, so writes may be lost"
-          description: "Run `flo doctor`. To do: check the latest writes, revoked API keys and whether keys are required, then delete the named files."
+          description: "Run `flo doctor`. To do: check the latest writes, revoked API keys and whether keys are required, then delete `rolled-back.txt`."
       - alert: FloPartitionOverloaded
         expr: max by (job, code) (flo_findings{code="partition_overloaded"}) > 0
         for: 5m

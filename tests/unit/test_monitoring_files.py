@@ -62,9 +62,10 @@ def test_each_finding_that_lasts_fires_once_for_its_cluster_and_two_page(tmp_pat
         for job, values in clusters.items()
         for node in "ab"
     }
+    paging = ("no_leader", "disk_full", "map_full", "writes_set_aside")
     expected = []
     for row in TABLE:
-        page = "true" if row.code in ("no_leader", "disk_full", "map_full") else "false"
+        page = "true" if row.code in paging else "false"
         labels = {"job": "flo", "code": row.code, "severity": row.severity, "page": page}
         expected.append((alert_of(row).name, _firing(row.condition, row.helps, **labels)))
     _check_rules(tmp_path, series, expected)

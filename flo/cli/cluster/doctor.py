@@ -1,5 +1,6 @@
 """`flo doctor`: what is wrong with a cluster, and what helps."""
 
+import re
 import shutil
 import textwrap
 from typing import TYPE_CHECKING
@@ -40,9 +41,9 @@ _NO_ANSWER = (
 def doctor_command(settings: Settings, *, as_json: bool, strict: bool) -> None:
     """Report problems of the cluster, each with a remedy.
 
-    Asks every node that can be reached; one is enough. Critical findings come first: they make
-    requests fail. docs/reference/findings.md lists all codes. Drains, removals and moves of
-    replicas are shown as notes, not as findings.
+    Asks every node that can be reached; one is enough. Critical findings come first: requests
+    fail, or acknowledged writes were set aside. docs/reference/findings.md lists all codes. Drains,
+    removals and moves of replicas are shown as notes, not as findings.
 
     The exit code is 0 without a finding, 1 with one, and 3 if no node answered or accepted the key.
     Advisory findings, such as failed runs and dead letters, never change "healthy", and change the
@@ -139,14 +140,14 @@ def _print(views: NodeStatuses, found: "list[Finding]") -> None:
 
 
 def _indented(text: str) -> str:
-    """One line in a pipe; on a terminal, lines that fit."""
+    """One line in a pipe; on a terminal, lines that fit, but no command is split."""
     if not output.is_terminal("stdout"):
         return f"  {escaped(text)}"
     return textwrap.fill(
-        escaped(text),
+        re.sub("`[^`]*`", lambda command: command[0].replace(" ", "\0"), escaped(text)),
         shutil.get_terminal_size().columns,
         initial_indent="  ",
         subsequent_indent="    ",
         break_long_words=False,
         break_on_hyphens=False,
-    )
+    ).replace("\0", " ")

@@ -492,6 +492,11 @@ CASES = [
         "workers of different apps take the runs of a function; affected: clean in",
     ),
     (_nodes(vitals=NodeHealth(rollback_files="/d/diverged-1")), "rolled_back", "the cluster has"),
+    (
+        _nodes(vitals=NodeHealth(rollback_files="/d/rolled-back.txt, /d/diverged-1")),
+        "writes_set_aside",
+        "/d/diverged-1 on node 3 may hold acknowledged writes",
+    ),
     (_nodes(vitals=NodeHealth(bootstraps_alone=True)), "join_missing", "node 3 has no `join`"),
     (
         _nodes(vitals=NodeHealth(legacy_key=True)),
@@ -535,6 +540,18 @@ def test_the_ten_worst_cases_have_a_finding_each_and_the_others_share_one() -> N
     found = [each.document() for each in find(_affected(cases[::2], cases[1::2]))]
     assert [each.get("function") for each in found] == [*worst, None]
     assert found[-1]["sentence"] == "more functions have failed runs"
+
+
+def test_each_diverged_folder_is_critical_and_the_record_of_a_rollback_is_not() -> None:
+    record = "/diverged-1/a, b/rolled-back.txt"
+    found = find(_nodes(vitals=NodeHealth(rollback_files=record)))
+    assert [(each.code, each.severity) for each in found] == [("rolled_back", "advisory")]
+    files = f"{record}, /a, b/diverged-1, /a, b/diverged-2"
+    *critical, _ = find(_nodes(vitals=NodeHealth(rollback_files=files)))
+    assert [each.severity for each in critical] == ["critical"] * 2
+    for number, each in enumerate(critical, 1):
+        assert f"`flo restore '/a, b/diverged-{number}' " in each.advice
+    assert next(row for row in TABLE if row.code == "writes_set_aside").pages
 
 
 def test_advice_quotes_names_for_the_shell() -> None:
