@@ -71,8 +71,8 @@ def damage(
     Each trial has a flipped bit, a zeroed or stale block, a truncated or deleted file, or an old
     copy of the directory. A second node lags, and the seed chooses the start order.
 
-    With --operator, three or five nodes lose disks, are rolled back, cloned, moved, added and
-    removed, while clients write.
+    With --operator, three or five nodes lose disks, start without their volumes or on those of
+    another cluster, are rolled back, cloned, moved, added and removed, while clients write.
 
     Exit code 1 means a wrong response, a lost write, a bad backup or a failed recovery. Damage that
     a node cannot detect from its own disk is counted separately.

@@ -49,6 +49,11 @@ def call_flo(arguments: Sequence[str]) -> None:
     runpy.run_module("flo.cli", run_name="__main__")
 
 
+def run_in(directory: Path, function: Callable[[Any], None], argument: object) -> None:
+    os.chdir(directory)
+    function(argument)
+
+
 def exec_flo(arguments: Sequence[str]) -> None:
     python = os.environ.get(NODE_PYTHON, sys.executable)
     os.execv(python, [python, "-P", "-m", "flo.cli", *arguments])

@@ -2,10 +2,11 @@
 
 import asyncio
 import os
+import re
 import shutil
 import signal
 from collections import defaultdict
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from bench.damage import child, disks
@@ -33,6 +34,8 @@ class Deployment(TrialNodes):
         self.founders = self.ids.copy()
         """The `cluster` setting of these nodes. All others have `join`."""
         self.replication, self.disk_bytes = replication, disk_bytes
+        self.substitutes: dict[int, Path] = {}
+        """The directories that nodes have instead of their own volumes."""
         self._main = child.embed_node
         self._held = ExitStack()
         self._port_pairs = defaultdict[int, list[int]](
@@ -45,6 +48,24 @@ class Deployment(TrialNodes):
         clone.ids, clone.founders, clone.last_id = self.ids, self.founders, self.last_id
         clone._main = child.embed_clone
         return clone
+
+    def data_dir(self, node: int) -> Path:
+        return self.substitutes.get(node) or super().data_dir(node)
+
+    async def attach_volume(self, node: int) -> Path:
+        """Restarts a node on its own volume, and returns the substitute."""
+        self.kill(node)
+        substitute = self.substitutes.pop(node)
+        await self.start(node)
+        return substitute
+
+    def held(self, keys: list[str]) -> list[str]:
+        """Those of the writers' keys that occur in a file of an attached directory."""
+        found: set[bytes] = set()
+        for path in [each for node in self.ids for each in self.data_dir(node).rglob("*")]:
+            with suppress(OSError):
+                found.update(re.findall(rb"\{\d+\}[\w-]+\.", path.read_bytes()))
+        return [key for key in keys if key.encode() in found]
 
     def port(self, node: int) -> int:
         return self._port_pairs[node][0]

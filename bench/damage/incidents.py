@@ -2,7 +2,8 @@
 `flo cluster wait`."""
 
 import asyncio
-from contextlib import closing, suppress
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
 from random import Random
 from tempfile import mkdtemp
@@ -11,12 +12,16 @@ from bench.chaos.file_damage import KINDS, STALE, damage_file
 from bench.damage.deployment import Deployment
 from bench.damage.disks import overwrite
 from bench.damage.model import WrongAnswer
+from bench.damage.nodes import POLL_S
 from bench.damage.operator import Operator
 from bench.damage.writers import CLONE_KEYS, Writers
 from flo import FloError
 
 _COPIES_APART_S = 1.0
 _CLONE_S = 3.0
+_START_GAPS_S = (0.0, 0.0, 1.0, 3.0)
+_ELECTION_S = 10.0
+"""How long nodes get to acknowledge a write, which they may rightly refuse."""
 
 
 class Incidents:
@@ -141,6 +146,92 @@ class Incidents:
             self._put_back(node, new / f"node-{node}", in_place=False)
         await self._start_everything()
 
+    async def no_volumes(self) -> None:
+        await self._without_volumes(self._shuffled(), gets_writes=True)
+
+    async def missing_volumes(self) -> None:
+        emptied = self._shuffled()[: self._rng.randint(1, len(self._nodes.ids))]
+        await self._without_volumes(emptied, gets_writes=self._rng.random() < 0.5)
+
+    async def foreign_volumes(self) -> None:
+        """Another cluster with the same settings gets writes, and some nodes keep its volumes."""
+        nodes = self._nodes
+        foreign = self._shuffled()[: self._rng.randrange(1, len(nodes.ids))]
+        await self._detach(nodes.ids)
+        async with self._other_writers() as others:
+            await self._start_in_any_order(nodes.ids, others)
+            nodes.kill(*nodes.ids)
+            # Nodes that all have `join` bootstrap nothing.
+            nodes.substitutes = {at: nodes.substitutes[at] for at in foreign if others.keys}
+        self._operator.note(f"nodes {list(nodes.substitutes)} have another cluster's volumes")
+        await self._start_in_any_order(nodes.ids)
+
+    async def old_majority(self, *, serves_first: bool = False) -> None:
+        """A majority returns to copies of one moment."""
+        nodes, writers = self._nodes, self._writers
+        copied, kept = self._shuffled()[: len(nodes.ids) // 2 + 1], len(writers.keys)
+        copies = {node: self._new_folder("copy") for node in copied}
+        await nodes.snapshot(copies)
+        await _written(writers)
+        nodes.kill(*nodes.ids)
+        await writers.stop()
+        in_place = serves_first or self._rng.random() < 0.5  # New files would wait for 30 s.
+        self._operator.note(f"nodes {copied} return to copies, in place: {in_place}")
+        for node, copy in copies.items():
+            self._put_back(node, copy, in_place=in_place)
+        writers.keys[kept:] = nodes.held(writers.keys[kept:])
+        writers.highest.clear()  # The manual says that versions and tokens may repeat.
+        async with self._other_writers() as others:
+            first = copied if serves_first else []
+            await self._start_in_any_order(first, others if first else None)
+            await self._start_in_any_order([node for node in nodes.ids if node not in first])
+
+    async def old_majority_first(self) -> None:
+        await self.old_majority(serves_first=True)
+
+    async def _without_volumes(self, emptied: list[int], *, gets_writes: bool) -> None:
+        """All nodes restart, these on empty directories, and get their volumes back one by one."""
+        await self._detach(emptied)
+        directories = [*self._nodes.substitutes.values()]
+        async with self._other_writers() as others:
+            if not gets_writes:
+                await others.stop()
+            await self._start_in_any_order(self._nodes.ids, others if gets_writes else None)
+            for node in emptied:
+                await self._operator.succeeds("cluster", "wait", "--timeout", "4s")
+                self._operator.note(f"node {node} gets its volume back")
+                await self._nodes.attach_volume(node)
+        await self._operator.wait()
+        directories += map(self._nodes.data_dir, self._nodes.ids)
+        if any(any(each.glob("diverged-*")) for each in directories):
+            raise WrongAnswer("two clusters have merged, and one has set its data aside")
+
+    async def _detach(self, emptied: list[int]) -> None:
+        self._nodes.kill(*self._nodes.ids)
+        await self._writers.stop()
+        self._operator.note(f"nodes {emptied} start on empty directories")
+        self._nodes.substitutes = {node: self._new_folder("substitute") for node in emptied}
+
+    @asynccontextmanager
+    async def _other_writers(self) -> AsyncIterator[Writers]:
+        """They write to whichever history answers. Later checks expect those of their writes that
+        the directories hold which are attached at the end."""
+        others = Writers(f"other-{self._rng.getrandbits(32)}-")
+        others.start(self._nodes.hosts(*self._nodes.ids))
+        try:
+            yield others
+        finally:
+            await others.stop()
+        self._writers.keys += self._nodes.held(others.keys)
+
+    async def _start_in_any_order(self, started: list[int], writers: Writers | None = None) -> None:
+        for at, node in enumerate(self._rng.sample(started, len(started))):
+            await asyncio.sleep(self._rng.choice(_START_GAPS_S) if at else 0)
+            self._operator.note(f"node {node} starts")
+            self._nodes.launch(node)  # One that cannot join never listens.
+        if writers is not None:
+            await _written(writers)
+
     async def _replace(self, node: int) -> None:
         self._operator.note(f"node {node} gets an empty disk")
         self._nodes.replace_disk(node)
@@ -176,6 +267,14 @@ class Incidents:
 
     def _new_folder(self, name: str) -> Path:
         return Path(mkdtemp(prefix=f"{name}-", dir=self._nodes.directory))
+
+
+async def _written(writers: Writers) -> None:
+    enough = len(writers.keys) + 6
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_ELECTION_S):
+            while len(writers.keys) < enough:
+                await asyncio.sleep(POLL_S)
 
 
 async def _write_to_clone(clone: Deployment, running: list[int]) -> None:

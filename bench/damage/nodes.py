@@ -4,6 +4,7 @@ file."""
 import asyncio
 import multiprocessing
 from collections.abc import Callable
+from functools import partial
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 from typing import Any
@@ -96,9 +97,9 @@ class TrialNodes:
         for each in processes:
             each.join()
 
-    async def flo(self, *arguments: object) -> int:
+    async def flo(self, *arguments: object, cwd: Path = Path()) -> int:
         """Runs a command, and returns its exit code."""
-        function = child.exec_flo if self._are_real else child.call_flo
+        function = partial(child.run_in, cwd, child.exec_flo if self._are_real else child.call_flo)
         process = self._spawn("commands", function, [str(each) for each in arguments])
         try:
             return await _ended(process)

@@ -2,14 +2,17 @@
 
 import json
 import re
+import shlex
 import shutil
 import time
 from pathlib import Path
+from tempfile import mkdtemp
 from typing import Any
 
 from bench.damage import disks
 from bench.damage.deployment import Deployment
 from bench.damage.model import WrongAnswer
+from cluster.util.saved_writes import recovery_advice
 
 _ENLARGED_BYTES = disks.DISK_BYTES * 9 // 8
 """Enough for writes to resume, and far too little for a second copy of the data."""
@@ -27,6 +30,9 @@ class Operator:
         """Of the last command."""
         self.findings: dict[str, str] = {}
         """Doctor's last sentences, by code."""
+        self._advice: dict[str, str] = {}
+        self._kept: list[Path] = []
+        """Directories that doctor said to keep, and whose writes are not imported yet."""
 
     def note(self, text: str) -> None:
         with self._log.open("a") as file:
@@ -47,8 +53,16 @@ class Operator:
         while not await self.succeeds(*words):
             await self._restart_ended_nodes()
             await self.ask_doctor()
+            if "other_cluster" in self.findings:
+                for node in list(self._nodes.substitutes):
+                    self.note(f"gives node {node} its own volume")
+                    self._kept.append(await self._nodes.attach_volume(node))
             named = " ".join(re.findall(r"`rm -r (.*?)`", self.output))
-            self._delete([path for path in self._nodes.set_aside() if str(path) in named])
+            paths = [path for path in self._nodes.set_aside() if str(path) in named]
+            for path in [each for each in paths if each.name.startswith("diverged-")]:
+                self._kept.append(Path(mkdtemp(prefix="kept-", dir=self._nodes.directory)))
+                disks.overwrite(self._kept[-1], path)
+            self._delete(paths)
             for node in re.findall(r"enlarge the disk of node (\d+): it keeps", self.output):
                 self.note(f"enlarges the disk of node {node}")
                 disks.mount(self._nodes.data_dir(int(node)), 2 * disks.DISK_BYTES)
@@ -65,7 +79,11 @@ class Operator:
                 nodes.disk_bytes = _ENLARGED_BYTES
                 for node in nodes.ids:
                     disks.mount(nodes.data_dir(node), nodes.disk_bytes)
+            elif "writes_set_aside" in self.findings:
+                await self._follow(self._advice["writes_set_aside"])
             await self.wait()
+        while self._kept:  # The manual has the same commands.
+            await self._follow(recovery_advice(str(self._kept.pop())))
         if paths := nodes.set_aside():
             await self.compare_replicas()
             self._delete(paths)
@@ -80,7 +98,32 @@ class Operator:
         lines = [line for line in self.output.splitlines() if line.startswith("{")]
         report: dict[str, Any] = json.loads(lines[-1]) if lines else {}
         self.findings = {each["code"]: each["sentence"] for each in report.get("findings", ())}
+        self._advice = {each["code"]: each["advice"] for each in report.get("findings", ())}
         return is_healthy
+
+    async def _follow(self, advice: str) -> None:
+        """Runs its commands in a new directory. Only the imports are given the cluster's address,
+        and may report conflicts."""
+        nodes, cwd = self._nodes, Path(mkdtemp(prefix="work-", dir=self._nodes.directory))
+        await self.wait()
+        for command in re.findall("`(.*?)`", advice):
+            self.note(command)
+            match shlex.split(command):
+                case ["mv", source, target]:
+                    shutil.move(source, cwd / target)
+                    while not await self.ask_doctor() and f"{source} on" in self.output:
+                        await self.wait()
+                case ["flo", "import", *words]:
+                    if (
+                        await nodes.flo(
+                            "import", *words, "--host", nodes.hosts(*nodes.ids), cwd=cwd
+                        )
+                        > 1
+                    ):
+                        raise NoRecovery(f"`{command}` failed")
+                case words:
+                    if words[0] != "flo" or await nodes.flo(*words[1:], cwd=cwd):
+                        raise NoRecovery(f"`{command}` failed")
 
     def _delete(self, paths: list[Path]) -> None:
         for path in paths:

@@ -19,8 +19,8 @@ from bench.damage.results import SequenceResult
 from bench.damage.writers import MESSAGE_BYTES, Writers
 from flo import FloError
 
-PATIENCE_S = 180.0
-"""For one incident, which may replace five nodes on a busy machine."""
+PATIENCE_S = 300.0
+"""For one incident, which may replace five nodes or import their data on a busy machine."""
 
 
 class SequencePlan(NamedTuple):
@@ -39,6 +39,9 @@ FIXED = (
     SequencePlan(
         3, 3, 0.05, [Incidents.new_addresses, Incidents.grow_or_shrink, Incidents.new_addresses]
     ),
+    SequencePlan(
+        3, 3, 0.05, [Incidents.no_volumes, Incidents.foreign_volumes, Incidents.old_majority_first]
+    ),
 )
 """The first seeds. Each depends on one rule of recovery."""
 _DRAWN = (
@@ -46,6 +49,8 @@ _DRAWN = (
     *(Incidents.one_rollback, Incidents.general_rollback, Incidents.general_rollback_in_place),
     *(Incidents.clone, Incidents.new_addresses, Incidents.lost_majority),
     *(Incidents.damaged_file, Incidents.grow_or_shrink) * 2,
+    *(Incidents.no_volumes, Incidents.missing_volumes, Incidents.foreign_volumes) * 2,
+    *(Incidents.old_majority, Incidents.old_majority_first) * 2,
 )
 
 

@@ -24,12 +24,14 @@ _PADDING = Random(0).randbytes(MESSAGE_BYTES)
 class Writers:
     """One for each partition. All checks raise WrongAnswer."""
 
-    def __init__(self) -> None:
+    def __init__(self, label: str = "") -> None:
+        """With a `label` in their keys, they may write to any history, so versions may fall."""
+        self._label = label
         self.keys: list[str] = []
         """Acknowledged, in that order. Each is written once, with itself as its value."""
         self.backlog: set[int] = set()
         self.writes = 0
-        self._highest: dict[str, int] = {}
+        self.highest: dict[str, int] = {}
         self._numbers = count()
         self._tasks: list[asyncio.Task[None]] = []
 
@@ -88,13 +90,13 @@ class Writers:
             await asyncio.sleep(_PAUSE_S)
 
     async def _write(self, client: FloClient, tag: str) -> None:
-        key = f"{tag}{next(self._numbers)}"
+        key = f"{tag}{self._label}{next(self._numbers)}."
         await client.kv.put(key, key.encode())
         self.keys.append(key)
         self.writes += 1
         self._check_rise(f"the version of key {tag}", (await client.kv.put(tag, b"")).version)
 
     def _check_rise(self, what: str, number: int) -> None:
-        if number <= self._highest.get(what, 0):
-            raise WrongAnswer(f"{what} went from {self._highest[what]} to {number}")
-        self._highest[what] = number
+        if number <= self.highest.get(what, 0) and not self._label:
+            raise WrongAnswer(f"{what} went from {self.highest[what]} to {number}")
+        self.highest[what] = number

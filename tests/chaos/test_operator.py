@@ -1,6 +1,8 @@
 """The fixed sequences of `flo bench damage --operator`, and whether their checks can fail."""
 
 import json
+import os
+import re
 import subprocess
 import sys
 
@@ -18,16 +20,32 @@ from cluster.testing import free_ports
 from tests.support.prerequisites import require
 from tests.support.processes import child_environment
 
+# What `sitecustomize` does in each process of a run, the incidents, and the expected failure.
+ABLATIONS = {
+    "clusters are not compared": (
+        "from cluster.membership import identity_check\nfrom cluster.peers import handshake\n"
+        "identity_check.TERM_IDS = handshake.TERM_IDS = 1000",
+        "rolling_replacement rolling_replacement no_volumes",  # Until nobody knows a founder.
+        "two clusters have merged|acknowledged writes are lost",
+    ),
+    "doctor ignores diverged folders": (
+        "from cluster.findings import table\n"
+        "table.TABLE = [row for row in table.TABLE if row.code != 'writes_set_aside']",
+        "old_majority_first",
+        "acknowledged writes are lost",
+    ),
+}
 
-def sequences(folder, *, seed, trials):
-    """The output and the results of a run that succeeds."""
+
+def sequences(folder, *, seed, trials, exit_code=0):
+    """The output and the results of a run."""
     file = folder / "results.json"
-    command = [sys.executable, "-m", "bench", "damage", "--operator", "--jobs=5", "--resume"]
+    command = [sys.executable, "-m", "bench", "damage", "--operator", "--jobs=6", "--resume"]
     command += [f"--seed={seed}", f"--trials={trials}", f"--json={file}", f"--logs={folder}"]
     done = subprocess.run(
         command, capture_output=True, text=True, env=child_environment(), check=False
     )
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert done.returncode == exit_code, done.stdout + done.stderr
     return done.stdout, json.loads(file.read_text())["rows"]
 
 
@@ -50,6 +68,21 @@ def test_drawn_sequences_resume(tmp_path):
     _, first = sequences(tmp_path, seed=len(FIXED), trials=1)
     _, rows = sequences(tmp_path, seed=len(FIXED), trials=5)
     assert (rows[:1], len(rows)) == (first, 5)
+
+
+@pytest.mark.nightly
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("name", ABLATIONS)
+def test_a_sequence_fails_without_a_safeguard(name, tmp_path, monkeypatch):
+    change, incidents, failure = ABLATIONS[name]
+    (tmp_path / "sitecustomize.py").write_text(
+        f"{change}\nfrom bench.damage import sequence as it\n"
+        f"incidents = [getattr(it.Incidents, each) for each in {incidents.split()}]\n"
+        "it.FIXED = [it.SequencePlan(3, 3, 0.05, incidents)]\n"
+    )
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    _, (row,) = sequences(tmp_path, seed=0, trials=1, exit_code=1)
+    assert re.search(failure, row["failure"])
 
 
 def test_a_hundred_seeds_have_every_incident_on_full_disks_and_on_five_nodes():
