@@ -439,7 +439,7 @@ class NodeCore:
         )
         self._network.on_guest = join_handler.receive
         self._identity = IdentityManager(
-            directory, self._parts.dispatcher, self._parts.groups, handler
+            directory, self._parts.dispatcher, self._parts.groups, handler, self._parts.request_turn
         )
         self._parts.describe.read_identity = lambda: directory.identity
 

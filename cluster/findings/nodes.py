@@ -8,7 +8,8 @@ DISTANT_MS = 100
 RELEASES_DIFFER_S = 86_400.0
 ONE_CLUSTER = (
     "check the volumes, and restart each node on its data directory of the cluster that is to stay,"
-    " or on an empty one. Keep the other directories, which may have the only copy of some writes"
+    " or on an empty one. Keep the other directories, and import their writes as"
+    " docs/reference/recovery.md shows"
 )
 
 

@@ -15,6 +15,7 @@ from cluster.control.identity_row import KEY, encode_row, identity_in, stored_id
 from cluster.control.keys import NAMESPACE
 from cluster.gate.counts import OWN
 from cluster.gate.request import ClientRequest, ProtocolLimits
+from cluster.levels import ACCESS
 from cluster.services.control_calls import control_relay, read_row
 from cluster.services.multi_step import MultiStepExecution
 from cluster.state.errors import CorruptState
@@ -24,7 +25,7 @@ from flo.wire.messages.run import ExpectedVersion
 from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from cluster.control.data_directory import DataDirectory
     from cluster.membership.peer_handler import NodePeerHandler
@@ -48,13 +49,15 @@ class IdentityManager:
         dispatcher: Dispatcher,
         groups: Mapping[int, Partition],
         handler: NodePeerHandler,
+        request_turn: Callable[[int], None],
     ) -> None:
+        self._request_turn = request_turn
         self._directory = directory
         self._dispatcher = dispatcher
         self._groups = groups
         self._handler = handler
         self._confirmed: tuple[str, bool] | None = None
-        self._is_asking = False
+        self._is_asking = self._is_holding = False
         self._ask_at = 0.0
         if not directory.identity and CONTROL in groups and not groups[CONTROL].is_stopped:
             with suppress(CorruptState), groups[CONTROL].replica.view() as (txn, _):
@@ -62,6 +65,8 @@ class IdentityManager:
 
     def tick(self) -> None:
         directory, dispatcher, basis = self._directory, self._dispatcher, self._basis()
+        if self._is_holding or not directory.identity:
+            self._hold_writes()
         if basis == self._confirmed or self._is_asking or dispatcher.now() < self._ask_at:
             return
         # A founder must not ask before the level allows a control partition.
@@ -74,6 +79,17 @@ class IdentityManager:
         execution = MultiStepExecution(control_relay(dispatcher), asked, dispatcher.timeout_s, done)
         proposed = directory.identity or secrets.token_hex(16)
         execution.begin(_read_or_write(directory.founding.cluster_id, proposed))
+
+    def _hold_writes(self) -> None:
+        """Without an identity, another cluster could absorb them. The control partition follows
+        soon once all founders have met, and may never start otherwise."""
+        directory = self._directory
+        is_due = len(directory.founding.zones) > 1 and directory.bootstrap_level() >= ACCESS
+        self._is_holding = is_due and not directory.identity
+        for number, partition in self._groups.items():
+            if number != CONTROL and partition.awaits_identity != self._is_holding:
+                partition.awaits_identity = self._is_holding
+                self._request_turn(number)
 
     def _answered(self, basis: tuple[str, bool], answer: Answer) -> None:
         self._is_asking = False

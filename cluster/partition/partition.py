@@ -92,6 +92,8 @@ class Partition:
     is_held = False
     """True while a backup's write barrier (`cluster/backup/write_barriers.py`) pauses proposals;
     commands stay queued."""
+    awaits_identity = False
+    """The same until a new cluster has its identity."""
     is_asleep = False
     """Whether the replica skips most ticks, because only a message, a request or a change in the
     node heartbeats can give it work."""
@@ -498,7 +500,7 @@ class Partition:
         return self._rounds.is_repeating
 
     def _needs_entry(self) -> bool:
-        return not self.is_held and self._proposing.is_needed
+        return not (self.is_held or self.awaits_identity) and self._proposing.is_needed
 
     def _is_limited(self, topic: bytes) -> bool:
         return self.read_applied(partial(is_limited, topic)) is True

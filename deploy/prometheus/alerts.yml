@@ -100,7 +100,7 @@ groups:
           page: "true"
         annotations:
           summary: "{{ $labels.job }}: nodes have the data of different clusters, and refuse each other"
-          description: "Run `flo doctor`. To do: check the volumes, and restart each node on its data directory of the cluster that is to stay, or on an empty one. Keep the other directories, which may have the only copy of some writes."
+          description: "Run `flo doctor`. To do: check the volumes, and restart each node on its data directory of the cluster that is to stay, or on an empty one. Keep the other directories, and import their writes as docs/reference/recovery.md shows."
       - alert: FloNodeDuplicated
         expr: max by (job, code) (flo_findings{code="node_duplicated"}) > 0
         for: 5m

@@ -7,6 +7,7 @@ import pytest
 
 from cluster.control.directory_files import IDENTITY_FILE, is_founded
 from cluster.membership import identity_check
+from cluster.membership.cluster_identity import IdentityManager
 from cluster.storage.sealed_files import read_sealed, write_sealed
 from flo._util.system import sync_file
 from tests.backup.restore_kit import flo
@@ -141,3 +142,15 @@ async def test_an_open_link_is_closed_when_a_node_learns_another_identity(tmp_pa
         nodes.running[3]._handler.identities.learn("a" * 32)
         await until(lambda: not nodes.running[3]._handler.linked)
         await until(lambda: f"{identity} on nodes 1 and 2" in conflict_of(nodes, 1))
+
+
+async def test_a_new_cluster_acknowledges_no_write_before_it_has_an_identity(tmp_path, monkeypatch):
+    monkeypatch.setattr(IdentityManager, "_answered", lambda *_: None)
+    async with nodes_here(tmp_path) as nodes, asyncio.TaskGroup() as tasks:
+        writing = tasks.create_task(write(nodes, 1))
+        own = [each for core in nodes.running.values() for each in core.partitions.values()]
+        await until(lambda: any(each.group.is_ready and each.unanswered for each in own))
+        await until(lambda: all(core._identity._is_asking for core in nodes.running.values()))
+        assert not writing.done()
+        assert not any(each.commands_applied for each in own)
+        nodes.running[1]._handler.identities.learn("a" * 32)

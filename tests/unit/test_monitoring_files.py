@@ -62,7 +62,7 @@ def test_each_finding_that_lasts_fires_once_for_its_cluster_and_two_page(tmp_pat
         for job, values in clusters.items()
         for node in "ab"
     }
-    paging = ("no_leader", "disk_full", "map_full", "writes_set_aside")
+    paging = ("no_leader", "disk_full", "map_full", "other_cluster", "writes_set_aside")
     expected = []
     for row in TABLE:
         page = "true" if row.code in paging else "false"
