@@ -56,7 +56,7 @@ from cluster.control.directory_files import (
 from cluster.control.directory_files import read_founding as read_founding
 from cluster.control.document import CONTROL, MembershipDocument
 from cluster.control.spare_files import SPARES, update_spare
-from cluster.levels import ACCESS, FIRST, MEMBERS, NEWEST
+from cluster.levels import ACCESS, FIRST, MEMBERS, NEWEST, TERM_IDS
 from cluster.raft.configuration import RENEWED_BITS
 from cluster.storage.sealed_files import (
     DataDirectoryError,
@@ -165,6 +165,13 @@ class DataDirectory:
             return False
         own = [nodes for nodes in self.founding.replicas if self.node_id in nodes]
         return not any(self.may_vote(nodes) for nodes in [*own, tuple(self.founding.zones)])
+
+    @property
+    def precedes_identity(self) -> bool:
+        """Whether it may have acknowledged writes before its new cluster had an identity, as
+        partitions do that start while some founders are absent."""
+        is_recent = self._own_bootstrap_level >= TERM_IDS and len(self.founding.zones) > 1
+        return not self.identity and is_recent and self.is_founder and not self.is_untried
 
     @property
     def is_founder(self) -> bool:

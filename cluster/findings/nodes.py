@@ -7,9 +7,9 @@ CLOCKS_DIFFER_MS = 1_000
 DISTANT_MS = 100
 RELEASES_DIFFER_S = 86_400.0
 ONE_CLUSTER = (
-    "check the volumes, and restart each node on its data directory of the cluster that is to stay,"
-    " or on an empty one. Keep the other directories, and import their writes as"
-    " docs/reference/recovery.md shows"
+    "check the volumes, and restart each node on its data directory of the cluster that is to stay;"
+    " a minority may start empty. Do so before you follow other advice. Keep all other directories,"
+    " and import their writes: docs/reference/recovery.md"
 )
 
 

@@ -102,6 +102,15 @@ def _copies(known: ClusterView) -> list[FindingDetails]:
 
 TABLE: tuple[FindingRule, ...] = (
     FindingRule(
+        "other_cluster",
+        "critical",
+        "nodes have the data of different clusters, and refuse each other",
+        other_cluster,
+        ONE_CLUSTER,
+        pages=True,
+        is_lasting=True,
+    ),
+    FindingRule(
         "node_unreachable",
         "warning",
         "a node is not connected to any reachable node",
@@ -175,15 +184,6 @@ TABLE: tuple[FindingRule, ...] = (
         "a node's data directory is not recognized by the other nodes",
         _each(not_accepted),
         "start the node with its previous data directory, or with an empty one",
-    ),
-    FindingRule(
-        "other_cluster",
-        "critical",
-        "nodes have the data of different clusters, and refuse each other",
-        other_cluster,
-        ONE_CLUSTER,
-        pages=True,
-        is_lasting=True,
     ),
     FindingRule(
         "node_duplicated",

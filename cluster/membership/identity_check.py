@@ -61,10 +61,10 @@ class IdentityCheck:
         is_alike = peer.founding_digest == directory.founding.digest
         told = peer.cluster_identity if is_alike and not is_lone else ""
         self._heard[peer.node_id] = told, now
-        if self._is_stranger(told):
+        if self._is_stranger(peer._replace(cluster_identity=told)):
             both = two_clusters({**self._known(), peer.node_id: told})
             return PeerRefusal(RefusalCode.OTHER_CLUSTER, f"{both}: {ONE_CLUSTER}")
-        if told and not directory.identity:
+        if told and not (directory.identity or directory.precedes_identity):
             self._choose_at = min(self._choose_at, now + WAIT_S)
             unheard = self._topology.document.nodes.keys() - {directory.node_id, *self._heard}
             if unheard and now < self._choose_at:
@@ -84,7 +84,7 @@ class IdentityCheck:
                 raise MalformedMessageError("malformed cluster identity")
         if node_id in self._linked:
             self._linked[node_id] = self._linked[node_id]._replace(cluster_identity=identity)
-            if not self._is_stranger(identity):
+            if not self._is_stranger(self._linked[node_id]):
                 self.learn(identity)
 
     def learn(self, identity: str) -> None:
@@ -103,15 +103,17 @@ class IdentityCheck:
 
     def strangers(self) -> set[NodeId]:
         """The connected peers that have turned out to belong to another cluster."""
-        return {at for at, each in self._linked.items() if self._is_stranger(each.cluster_identity)}
+        return {at for at, each in self._linked.items() if self._is_stranger(each)}
 
     def conflict(self) -> str:
         """Empty unless running nodes have different identities."""
         known = self._known()
         return two_clusters(known) if len(set(known.values())) > 1 else ""
 
-    def _is_stranger(self, told: str) -> bool:
-        own = self._directory.identity
+    def _is_stranger(self, peer: PeerIdentity) -> bool:
+        own, told = self._directory.identity, peer.cluster_identity
+        if told and self._directory.precedes_identity:  # It trusts only founders that it knows.
+            return all(peer.incarnation != each for *_, each in self._directory.incarnations())
         return bool(told) and (told != own if own else bool(self.conflict()))
 
     def _known(self) -> dict[NodeId, str]:
@@ -119,5 +121,6 @@ class IdentityCheck:
         since, members = self._clock.monotonic() - FORGET_S, self._topology.document.nodes
         known = {node: told for node, (told, at) in self._heard.items() if at > since}
         known |= {node: each.cluster_identity for node, each in self._linked.items()}
-        known[self._directory.node_id] = self._directory.identity
+        own = self._directory
+        known[own.node_id] = "no identity yet" if own.precedes_identity else own.identity
         return {node: identity for node, identity in known.items() if identity and node in members}

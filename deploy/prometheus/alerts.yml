@@ -2,6 +2,15 @@
 groups:
   - name: flo
     rules:
+      - alert: FloOtherCluster
+        expr: max by (job, code) (flo_findings{code="other_cluster"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+          page: "true"
+        annotations:
+          summary: "{{ $labels.job }}: nodes have the data of different clusters, and refuse each other"
+          description: "Run `flo doctor`. To do: check the volumes, and restart each node on its data directory of the cluster that is to stay; a minority may start empty. Do so before you follow other advice. Keep all other directories, and import their writes: docs/reference/recovery.md."
       - alert: FloNodeUnreachable
         expr: max by (job, code) (flo_findings{code="node_unreachable"}) > 0
         for: 5m
@@ -92,15 +101,6 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node's data directory is not recognized by the other nodes"
           description: "Run `flo doctor`. To do: start the node with its previous data directory, or with an empty one."
-      - alert: FloOtherCluster
-        expr: max by (job, code) (flo_findings{code="other_cluster"}) > 0
-        for: 1m
-        labels:
-          severity: critical
-          page: "true"
-        annotations:
-          summary: "{{ $labels.job }}: nodes have the data of different clusters, and refuse each other"
-          description: "Run `flo doctor`. To do: check the volumes, and restart each node on its data directory of the cluster that is to stay, or on an empty one. Keep the other directories, and import their writes as docs/reference/recovery.md shows."
       - alert: FloNodeDuplicated
         expr: max by (job, code) (flo_findings{code="node_duplicated"}) > 0
         for: 5m

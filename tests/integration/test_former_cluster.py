@@ -81,8 +81,8 @@ async def test_the_named_commands_return_the_writes_of_a_new_cluster(nodes, monk
     await nodes.stop(1)
     nodes.data_dir(1).rename(tmp_path / "OLD")
     monkeypatch.chdir(tmp_path)
-    restore, export, load = re.findall("`flo (.*?)`", str(nodes.failures[0]))
-    for command in (restore, export, f"--host {nodes.endpoint(2)} {load}"):
+    restore, export, *imports = re.findall("`flo (.*?)`", str(nodes.failures[0]))
+    for command in (restore, export, *[f"--host {nodes.endpoint(2)} {it}" for it in imports]):
         ran = await asyncio.to_thread(flo, *command.split())
         assert ran.exit_code == 0, ran.stderr
     await check_written(nodes, 6)

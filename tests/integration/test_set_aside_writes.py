@@ -114,12 +114,14 @@ async def test_a_second_cluster_is_imported_or_listed_without_its_api_keys(tmp_p
                 await client.stream.append("log", "saved")
                 await client.queue.enqueue("new", "saved")
                 await changed.cancel()
+                await client.kv.put("both-later", "same")
                 await client.start(job)
             assert (await run(second, "key", "create", "old", "--allow", "admin")).exit_code == 0
             assert (await run(second, "kv", "get", "both")).exit_code == 3
         assert (await run(nodes, "import", tmp_path / "common.jsonl")).exit_code == 0
         work, advice = tmp_path / "work", KEEP_WRITES.replace("OLD", str(second.data_dir(1)))
         async with FloClient(nodes.endpoints) as client:
+            await client.kv.put("both-later", "same")
             before = await exported(client)
             (preview,) = await follow(nodes, advice.partition("Then")[0], work, monkeypatch)
             assert await exported(client) == before
@@ -162,3 +164,9 @@ async def test_a_preview_changes_no_setting_and_conflicting_ones_are_listed(tmp_
 def test_a_preview_is_refused_where_the_import_would_write(words):
     ran = flo("import", *words, "--dry-run")
     assert (ran.exit_code, "need an export file" in ran.stderr) == (2, True)
+
+
+@pytest.mark.parametrize("name", ["--dry-run", "-", "/dev/null", __file__], ids=range(4))
+def test_conflicts_need_a_file_of_their_own(name):
+    ran = flo("import", __file__, "--conflicts", name)
+    assert (ran.exit_code, "a regular file of its own" in ran.stderr) == (2, True)

@@ -154,3 +154,30 @@ async def test_a_new_cluster_acknowledges_no_write_before_it_has_an_identity(tmp
         assert not writing.done()
         assert not any(each.commands_applied for each in own)
         nodes.running[1]._handler.identities.learn("a" * 32)
+
+
+async def test_a_directory_that_served_without_an_identity_takes_none_from_strangers(
+    tmp_path, monkeypatch
+):
+    async with nodes_here(tmp_path) as nodes:
+        real = await identity_of(nodes)
+        await nodes.lose_disk(3)
+        await nodes.start(3)
+        await until(lambda: not directory_of(nodes, 3).is_founder)
+        await plan_reached(nodes)
+        await nodes.stop_all()
+        for node in nodes.founders:
+            nodes.data_dir(node).rename(volume(nodes, "real", node))
+        with monkeypatch.context() as patch:
+            patch.setattr(IdentityManager, "tick", lambda _: None)
+            await nodes.start(*nodes.founders)
+            await write(nodes, 6)
+            await nodes.stop_all()
+        await attach_volume(nodes, 3)
+        await nodes.start(1, 3)
+        expected = f"(no identity yet on node 1, {real} on node 3)"
+        await until(lambda: expected in conflict_of(nodes, 1))
+        assert not nodes.running[1]._handler.linked
+        await nodes.start(2)
+        await until(lambda: directory_of(nodes, 1).identity)
+        assert directory_of(nodes, 1).identity != real

@@ -112,6 +112,8 @@ def import_command(
         raise click.UsageError(
             "--dry-run and --conflicts need an export file, and cannot be combined with --overwrite"
         )
+    if conflicts and not _is_own_file(conflicts, file):
+        raise click.UsageError(f"--conflicts needs a regular file of its own, not {conflicts}")
     if str(file) == "redis" and len(url) == 1:
         if partial or "client.namespace" in settings.flags:
             raise click.UsageError(
@@ -195,6 +197,13 @@ async def _counted(
             yield each
 
 
+def _is_own_file(path: Path, source: Path) -> bool:
+    """A name with a dash is probably an option, such as `--dry-run`, after a forgotten value."""
+    if str(path).startswith("-"):
+        return False
+    return not path.exists() or (path.is_file() and path.resolve() != source.resolve())
+
+
 def _import_file(
     settings: Settings,
     file: Path,
@@ -227,7 +236,9 @@ def _import_file(
             except (Malformed, ValidationError) as error:
                 goes_on = False
                 progress.clear()
-                _print_malformed(settings, file, error, 1 if lines is None else lines.line)
+                line = 1 if lines is None else lines.line
+                writes = conflicts is None or not conflicts.dry_run
+                _print_malformed(settings, file, error, line, writes=writes)
                 return EXIT_FAILED
             except FloError as error:
                 goes_on = error.retryable
@@ -249,10 +260,12 @@ def _wanted(lines: ImportFileReader, scope: ExportScope, progress: Progress) -> 
             yield each
 
 
-def _print_malformed(settings: Settings, file: Path, error: Exception, line: int) -> None:
+def _print_malformed(
+    settings: Settings, file: Path, error: Exception, line: int, *, writes: bool
+) -> None:
     """Prints the error, and how much of the file may be in the cluster."""
     message, before = f"{file}, line {line}: {error}", ""
-    if line > 2:
+    if line > 2 and writes:
         before = (
             ". Earlier lines may have been imported: correct this line, and import the file again"
         )

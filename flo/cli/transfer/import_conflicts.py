@@ -98,12 +98,12 @@ class ImportConflicts:
 
 
 def _hashed(document: Document) -> tuple[wire.Row, int, int]:
-    """The last row of an object, and hashes of its name and of its content. An import
-    assigns versions and the numbers of runs anew, so they do not count."""
+    """The last row of an object, and hashes of its name and of its content. Versions, the
+    numbers of runs and the time of a key's write do not count."""
     rows = to_rows(document)
     last, end = rows[-1], wire.ROW_NAMES_END
     section = wire.SECTIONS[cast(int, last[wire.ROW_KIND_AT])]
     run = last[PART_RUN_AT] if section == wire.RUNS else None
-    if document["type"] in ("key", "version", "run"):
-        rows = [row[:end] + row[end + 1 :] for row in rows]
+    ignored = {"key": 2, "version": 1, "run": 1}.get(str(document["type"]), 0)
+    rows = [row[:end] + row[end + ignored :] for row in rows]
     return last, hash((section, *last[wire.ROW_NAMESPACE_AT : end], run)), hash(msgpack.packb(rows))
