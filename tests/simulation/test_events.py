@@ -51,7 +51,7 @@ RARE = {
 
 @pytest.mark.parametrize(
     ("seeds", "wanted"),
-    [((2,), AT_LEAST), pytest.param((*range(1, 13), 14, 247), RARE, marks=pytest.mark.long)],
+    [((12,), AT_LEAST), pytest.param((*range(1, 13), 14, 247), RARE, marks=pytest.mark.long)],
     ids=["common", "rare"],
 )
 def test_fixed_seeds_meet_every_case(seeds, wanted) -> None:

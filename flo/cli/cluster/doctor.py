@@ -144,7 +144,7 @@ def _indented(text: str) -> str:
     if not output.is_terminal("stdout"):
         return f"  {escaped(text)}"
     return textwrap.fill(
-        re.sub("`[^`]*`", lambda command: command[0].replace(" ", "\0"), escaped(text)),
+        re.sub("`[^`]*`", lambda found: found[0].replace(" ", "\0"), escaped(text)),
         shutil.get_terminal_size().columns,
         initial_indent="  ",
         subsequent_indent="    ",

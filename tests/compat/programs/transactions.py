@@ -159,10 +159,10 @@ async def operations_that_no_transaction_has(cluster: Cluster) -> Seen:
 
 
 async def keys_of_another_place(cluster: Cluster) -> Seen:
-    """With eight partitions, some of forty keys are not where the routing key is."""
+    """With eight partitions, some of 120 keys are not where the routing key is."""
     async with cluster.client() as client:
         txn = await client.kv.begin(HOME)
-        seen = [await _reason(txn.put(f"user:{n}:name", b"v")) for n in range(2, 42)]
+        seen = [await _reason(txn.put(f"user:{n}:name", b"v")) for n in range(2, 122)]
         await txn.put("user:1:name", b"v")
         await txn.commit()
         refused = [answer for answer in seen if answer != "no error"]

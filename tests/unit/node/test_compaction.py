@@ -401,6 +401,9 @@ def far_behind_world(*, log_bytes_max: int = 30_000) -> World:
     leader = leader_of(world)
     assert world.nodes[leader].log.base_index > world.nodes[3].log.last_index
     world.connect(min(leader, 3), max(leader, 3))
+    for _ in range(10):  # Until 3 has accepted the leader's history.
+        if not world.nodes[leader].group.needing_snapshot:
+            run(world, 1)
     return world
 
 
