@@ -233,10 +233,10 @@ class DataDirectory:
             self.identity = ""
 
     def set_identity(self, identity: str) -> None:
-        """Raises DataDirectoryError; the identity then holds until the node stops."""
-        self.identity = identity
+        """Raises DataDirectoryError, and then keeps the former one."""
         content = identity_content(identity, self.founding, is_founder=self.is_founder)
         self._write(IDENTITY_FILE, content)
+        self.identity = identity
 
     def remember_peer(
         self,

@@ -8,7 +8,7 @@ from __future__ import annotations
 import secrets
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from cluster.control.document import CONTROL
 from cluster.control.identity_row import KEY, encode_row, identity_in, stored_identity
@@ -61,7 +61,9 @@ class IdentityManager:
         self._ask_at = 0.0
         if not directory.identity and CONTROL in groups and not groups[CONTROL].is_stopped:
             with suppress(CorruptState), groups[CONTROL].replica.view() as (txn, _):
-                handler.identities.learn(stored_identity(directory.founding.cluster_id, txn))
+                stored = stored_identity(directory.founding.cluster_id, txn)
+                handler.identities.learn(stored)
+                directory.identity = stored  # Also on a full disk: the replica has it.
 
     def tick(self) -> None:
         directory, dispatcher, basis = self._directory, self._dispatcher, self._basis()
@@ -93,12 +95,12 @@ class IdentityManager:
 
     def _answered(self, basis: tuple[str, bool], answer: Answer) -> None:
         self._is_asking = False
-        if not isinstance(answer, ClusterIdentity):
-            self._ask_at = self._dispatcher.now() + _AGAIN_S
-        elif basis == self._basis():
+        is_valid = basis == self._basis() and isinstance(answer, ClusterIdentity)
+        if is_valid and self._handler.identities.learn(cast("ClusterIdentity", answer).identity):
             self._confirmed = basis
-            self._handler.identities.learn(answer.identity)
             self._handler.reject_strangers()
+        else:
+            self._ask_at = self._dispatcher.now() + _AGAIN_S
 
     def _basis(self) -> tuple[str, bool]:
         """A response is valid while these stay the same. A node whose disk was lost may have

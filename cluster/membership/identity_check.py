@@ -52,6 +52,7 @@ class IdentityCheck:
         self._heard: dict[NodeId, tuple[str, float]] = {}
         """What each node has told in its last handshake, and when."""
         self._choose_at = inf
+        self._problem = ""
 
     def refuse(self, peer: PeerIdentity) -> PeerRefusal | None:
         """Call it before anything about the peer is recorded."""
@@ -71,9 +72,11 @@ class IdentityCheck:
                 return PeerRefusal(RefusalCode.NOT_SOUGHT, "this node waits for its other peers")
         return None
 
-    def accepted(self, node_id: NodeId) -> None:
+    def accept(self, node_id: NodeId) -> PeerRefusal | None:
         """A node without an identity takes that of its peer, before it gets any of its data."""
-        self.learn(self._directory.identity or self._heard[node_id][0])
+        if self.learn(self._directory.identity or self._heard[node_id][0]):
+            return None
+        return PeerRefusal(RefusalCode.NOT_READY, self._problem)
 
     def hear(self, node_id: NodeId, message: list[object]) -> None:
         """Raises MalformedMessageError."""
@@ -87,14 +90,19 @@ class IdentityCheck:
             if not self._is_stranger(self._linked[node_id]):
                 self.learn(identity)
 
-    def learn(self, identity: str) -> None:
+    def learn(self, identity: str) -> bool:
+        """Returns false if it cannot be saved, and so does not count."""
         if identity != self._directory.identity:
             try:
                 self._directory.set_identity(identity)
             except DataDirectoryError as error:
-                logger.warning("cannot save the cluster identity to disk: %s", error)
+                if not self._problem:
+                    logger.error("cannot save the cluster identity, and tries again: %s", error)
+                self._problem = f"node {self._directory.node_id} cannot save its identity: {error}"
+                return False
             for node_id in self._linked:
                 self.tell(node_id)
+        return True
 
     def tell(self, node_id: NodeId) -> None:
         identity = self._directory.identity

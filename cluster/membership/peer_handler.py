@@ -152,8 +152,8 @@ class NodePeerHandler:
         refused = refused or self._places.refuse(identity)
         refused = refused or self.duplicates.refuse(identity, self.linked.get(identity.node_id))
         self._topology.cluster_id = self._directory.founding.cluster_id  # It may be the peer's now.
+        refused = refused or self.identities.accept(identity.node_id)
         if refused is None:
-            self.identities.accepted(identity.node_id)
             self.reject_strangers()
             self._upgrade.heard(identity.node_id, identity.level)
             self._verified[identity.node_id] = identity

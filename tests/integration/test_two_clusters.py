@@ -5,10 +5,11 @@ import shutil
 
 import pytest
 
+from cluster.control.data_directory import DataDirectory
 from cluster.control.directory_files import IDENTITY_FILE, is_founded
 from cluster.membership import identity_check
 from cluster.membership.cluster_identity import IdentityManager
-from cluster.storage.sealed_files import read_sealed, write_sealed
+from cluster.storage.sealed_files import DataDirectoryError, read_sealed, write_sealed
 from flo._util.system import sync_file
 from tests.backup.restore_kit import flo
 from tests.integration.kit import eventually
@@ -154,6 +155,25 @@ async def test_a_new_cluster_acknowledges_no_write_before_it_has_an_identity(tmp
         assert not writing.done()
         assert not any(each.commands_applied for each in own)
         nodes.running[1]._handler.identities.learn("a" * 32)
+
+
+async def test_an_identity_counts_only_once_it_is_saved(tmp_path, monkeypatch, caplog):
+    def write_all_but_the_identity(self, name, content, write=DataDirectory._write):
+        if name == IDENTITY_FILE:
+            raise DataDirectoryError("no space left")
+        write(self, name, content)
+
+    async with nodes_here(tmp_path) as nodes:
+        identity = await identity_of(nodes)
+        await nodes.lose_disk(3)
+        with monkeypatch.context() as patch:
+            patch.setattr(DataDirectory, "_write", write_all_but_the_identity)
+            await nodes.start(3)
+            await until(lambda: "node 3 cannot save its identity: no space left" in caplog.text)
+            assert not directory_of(nodes, 3).identity
+            assert not nodes.running[3]._handler.linked
+        assert await identity_of(nodes) == identity
+        assert read_sealed(nodes.data_dir(3) / IDENTITY_FILE)["identity"] == identity
 
 
 async def test_a_directory_that_served_without_an_identity_takes_none_from_strangers(

@@ -17,6 +17,7 @@ from flo._export.documents import describe, to_rows
 from flo._export.fields import Document
 from flo._export.importer import import_objects
 from flo._export.settings import SettingsImport
+from flo._util.system import sync_file
 from flo.cli.common.terminal import echo
 from flo.cli.transfer.export_lines import ExportScope, to_line
 from flo.client import FloClient
@@ -59,6 +60,8 @@ class ImportConflicts:
         for each in (*self._pending.values(), *kept):
             self._save(each)
         self._file.flush()
+        if self._path is not None and self._path.is_file():
+            sync_file(self._file.fileno())
         if self.count:
             hint = "--conflicts lists them" if self._path is None else f"see {self._path}"
             echo(f"flo: {self.count:,} objects differ and are not imported: {hint}", err=True)
