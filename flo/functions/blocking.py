@@ -188,7 +188,7 @@ class Context:
         saga.foresee(replay)
         if replay.tree.is_closed and (pause_s := replay.late_pause_s()):
             sleep(pause_s)
-        branch.thread_frame = sys._getframe(1)
+        branch.thread_frame, branch.is_unwinding = sys._getframe(1), sys.exception() is not None
         try:
             return cast(_T, _bridge.get().ask(request))
         finally:

@@ -122,10 +122,10 @@ async def test_the_time_of_an_approval_counts_also_without_a_worker(app, wait, s
         await wait(ctx)
 
     world, run = await start(app, offer)
-    await asyncio.sleep(1)
+    await asyncio.sleep(3)
     assert (await run.status()).state == "waiting"
     world.worker.kill()
-    await asyncio.sleep(sent_s - 1)
+    await asyncio.sleep(sent_s - 3)
     await run.send("approval")
     await asyncio.sleep(10)
     world.crash()
@@ -202,7 +202,7 @@ async def test_a_suspension_ends_the_tasks_that_never_used_the_context(app):
                 tasks.start_soon(ctx.receive, "approval")
 
     _, run = await start(app, reader)
-    await asyncio.sleep(1)
+    await asyncio.sleep(3)
     assert ((await run.status()).state, ended) == ("waiting", [True, True])
 
 
@@ -391,7 +391,7 @@ async def test_runs_that_share_an_event_are_searched_rarely_and_each_alone(app):
     note = awake.note_search
     awake.note_search = lambda *args: sizes.append(args[1]) or note(*args)
     await asyncio.gather(*(world.start(waiter) for _ in range(49)))
-    await asyncio.sleep(1)
+    await asyncio.sleep(3)
     assert len(sizes) < len(awake) == 50
     assert max(sizes) < 1000
 

@@ -2,6 +2,7 @@
 
 import asyncio
 from itertools import count
+from math import inf
 from random import Random
 
 from flo import App, Context, StepError
@@ -58,7 +59,8 @@ class ReplayTrial:
         run = await world.start(function)
         for number in count():
             await asyncio.sleep(self.rng.choice(SECONDS))
-            if run._run in world.worker._host.awake:
+            host = world.worker._host
+            if world.loop.time() - host.awake._since.get(run._run, inf) > host.quiet_s + 1:
                 self.breaches.append("a waiting run is not suspended")
             status = await run.status()
             if status.blocked or status.ended or self.is_done.is_set() or number > 300:

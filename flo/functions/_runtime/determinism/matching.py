@@ -7,6 +7,7 @@ from typing import NamedTuple
 from flo.functions._editions import WorkerPolicy
 from flo.functions._runtime.determinism.argument_forms import FormCache
 from flo.functions._runtime.determinism.fingerprints import AskedFingerprint, is_same_code
+from flo.functions._runtime.determinism.renamed_tasks import RenamedTasks
 from flo.functions._runtime.task.journal import Journal, JournalStepEntry
 from flo.functions._store.step_fingerprints import StepFingerprint
 from flo.functions._store.step_ids import ACCEPTED, ARGUMENTS, COMPENSATE, DIFFERS, UNASKED
@@ -36,7 +37,7 @@ class StepMatcher:
     """Where mismatches block, a replay *is behind* until it has asked for every marked step. So
     long it begins and reports nothing, since any of these steps may turn out to be another one."""
 
-    __slots__ = ("_is_behind", "_journal", "_policy", "_run", "forms", "found")
+    __slots__ = ("_is_behind", "_journal", "_policy", "_run", "forms", "found", "renamed")
 
     def __init__(self, run: bytes, journal: Journal, policy: WorkerPolicy) -> None:
         self._run = run
@@ -48,12 +49,33 @@ class StepMatcher:
         self.found: ReplayMismatch | None = None
         """The first one of this task."""
         self.forms = FormCache()
+        self.renamed: RenamedTasks | None = None
+
+    def watch(self, renamed: RenamedTasks) -> None:
+        """New aliases hold only if all steps match, in any edition."""
+        self.renamed = renamed
+        if renamed.is_unverified:
+            self._policy = self._policy._replace(blocks_mismatch=True)
+            self._is_behind = self._journal.rollback is None
 
     @property
     def is_behind(self) -> bool:
         if self._is_behind:
             self._is_behind = any(map(self._is_awaited, reversed(self._journal.stored.values())))
-        return self._is_behind
+        return self._is_behind or (self.renamed is not None and self.renamed.may_repeat)
+
+    def digest_of(self, mark: StepFingerprint | None) -> bytes | None:
+        """None if the step's arguments may differ."""
+        chosen = mark.compares_arguments if isinstance(mark, AskedFingerprint) else None
+        is_compared = self._policy.compare_arguments if chosen is None else chosen
+        return mark.digest if mark and is_compared else None
+
+    def repeated(self, entry: JournalStepEntry) -> ReplayMismatch:
+        text = (
+            f"the run has stored {self._describe(entry)}, and the code asks for such a step in"
+            " another task, which matches no single stored task"
+        )
+        return ReplayMismatch(UNASKED, entry.number or 0, text)
 
     def lags_behind(self, end: JournalStepEntry) -> bool:
         """Whether the code has yet to ask for a step that had begun before this end."""
@@ -107,6 +129,8 @@ class StepMatcher:
             step_id = step_id.removeprefix(COMPENSATE)
             return max(filter(step_id.startswith, branches), key=len, default=b"")
 
+        if not self._is_behind:
+            return None
         instead = {owner(each): each for each in reversed(list(new_ids))}
         left = [each for each in self._journal.stored.values() if self._is_awaited(each)]
         for entry in left:
@@ -165,8 +189,7 @@ class StepMatcher:
             self._journal.notes += (RunHistoryEntry(b"mismatch", cut(text, TEXT_BYTES_MAX)),)
 
     def _compares_arguments(self, number: int, mark: StepFingerprint) -> bool:
-        chosen = mark.compares_arguments if isinstance(mark, AskedFingerprint) else None
-        if not (self._policy.compare_arguments if chosen is None else chosen):
+        if self.digest_of(mark) is None:
             return False
         return not any(
             number < at and output == ACCEPTED and step_id.startswith(ARGUMENTS)

@@ -27,6 +27,11 @@ def has_failed(future: object) -> bool:
     return getattr(future, "_exception", None) is not None
 
 
+def is_unretrieved(future: object) -> bool:
+    """Whether it has failed, and no code has looked at its error."""
+    return bool(getattr(future, "_log_traceback", False))
+
+
 def frames_of(task: object) -> Iterator[FrameType]:
     """Of a suspended task, from the outside in."""
     inner: object = getattr(task, "get_coro", lambda: None)()

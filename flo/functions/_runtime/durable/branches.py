@@ -4,6 +4,7 @@ A step is found by branch, name and occurrence, so the timing of branches never 
 """
 
 import asyncio
+import sys
 from collections.abc import Callable, Coroutine, Iterable
 from contextvars import Context, ContextVar, copy_context
 from enum import IntEnum
@@ -12,6 +13,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, cast
 from zlib import crc32
 
+from flo.functions._runtime.determinism.renamed_tasks import Origin, RenamedTasks
 from flo.functions._runtime.durable.asyncio_internals import (
     awaited_by,
     has_failed,
@@ -30,6 +32,7 @@ if TYPE_CHECKING:
     from flo.functions._runtime.durable.timers import Timeout
 
 _ID_BYTES_MAX = 200
+_ROOT = Origin(b"", b"", None, 0)
 
 current: ContextVar["Branch | None"] = ContextVar("flo branch", default=None)
 """None outside of durable functions, and inside their steps."""
@@ -68,6 +71,8 @@ class Branch:
         """The effects in other tasks that its next `ctx.compensate` seems to follow."""
         self.thread_frame: FrameType | None = None
         """Where the thread of a `def` function waits for the context."""
+        self.is_unwinding = False
+        """That thread has an exception in flight, or the code that has made the task had one."""
         self.in_thread = False
         self.uses_context = False
         self.is_shuffled = False
@@ -80,7 +85,39 @@ class Branch:
         """Those that it is within, or was made within."""
         self.polls = 0
         """Its durable timeouts that have expired since it last used the context."""
+        self.has_timeout = False
+        """Since its latest use of the context it was in one, which may have expired earlier."""
+        self.origin = _ROOT
         self._counts: dict[bytes, int] = {}
+
+    def twin(self) -> "Branch":
+        """Makes the ids that this branch would make now, whatever alias it takes later."""
+        other = Branch(self.tree, self.path)
+        other._counts = self._counts
+        return other
+
+    def enter(self, name: bytes, parent: "Branch", *, is_timeout: bool) -> None:
+        """Takes the path of a task with this name, or its alias."""
+        tree, path = self.tree, parent.path
+        if tree.renamed is not None:
+            self.path = tree.renamed.path_for(name, path, is_timeout=is_timeout)
+            self.origin = Origin(name, self.path, parent.origin, tree.shown, is_timeout)
+            self._counts, self.random = (
+                (parent._counts, parent.random) if self.path == path else ({}, None)
+            )
+
+    def enter_timeout(self, user: str) -> Callable[[], None]:
+        """Returns what leaves it. `user` is the function that sets it."""
+        origin, path, counts, random = self.origin, self.path, self._counts, self.random
+        self.enter(self.next_id(b"@timeout:%b()" % user.encode()) + b"/", self, is_timeout=True)
+        inner = self.origin
+
+        def leave() -> None:
+            if self.origin is inner:
+                self.random = self.random if self.path == path else random
+                self.origin, self.path, self._counts = origin, path, counts
+
+        return leave
 
     def drop_joined(self) -> None:
         """After the error of a task the code gets no results, unless a `gather` returns errors."""
@@ -120,6 +157,9 @@ class BranchTree:
         """Of a strict run: ends it, from any thread."""
         self.new_timeout: Callable[..., Timeout] | None = None
         """Of a run whose timeouts are durable."""
+        self.renamed: RenamedTasks | None = None
+        self.shown = 0
+        """The turn of the latest end that the code has seen."""
         self.timeouts: dict[Timeout, None] = {}
         self.is_expiry_stored = False
         """The latest timeout that has expired was durable."""
@@ -169,6 +209,12 @@ class BranchTree:
     def paths(self) -> dict[bytes, bool]:
         """Those of the living branches, and whether each waits for something unknown."""
         return {each.path: self._is_foreign(each) for each in self.branches.values()}
+
+    def after_timeouts(self, new_ids: Iterable[bytes]) -> set[bytes]:
+        """The paths of branches whose tasks may want these steps only because a timeout that has
+        expired in an earlier execution has not in this one."""
+        paths = {each.path for each in self.branches.values() if each.has_timeout}
+        return {path for each in new_ids for path in filter(each.startswith, paths)}
 
     def awaited(self) -> dict[asyncio.Future[Any], Any]:
         """The future that each living task waits for, or None."""
@@ -285,6 +331,8 @@ class _BranchTaskFactory:
         parent.tree.has_forked = True
         path = parent.next_id(getattr(work, "__name__", "task").encode() + b"()") + b"/"
         branch = Branch(parent.tree, path, parent)
+        branch.enter(path, parent, is_timeout=False)
+        branch.is_unwinding = parent.is_unwinding or sys.exception() is not None
         branch.is_shuffled = parent.is_shuffled or is_in_as_completed()
         return self.grow(branch, loop, work, options)
 

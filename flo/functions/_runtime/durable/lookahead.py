@@ -1,10 +1,10 @@
-"""Guesses from bytecode what follows an operation: a `ctx.compensate`, or an `except` clause."""
+"""Guesses from bytecode whether a `ctx.compensate` follows an operation."""
 
 import dis
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
-from inspect import CO_COROUTINE, currentframe
-from itertools import pairwise, takewhile
+from inspect import CO_COROUTINE
+from itertools import pairwise
 from types import CodeType, FrameType
 
 from flo.functions._runtime.durable.asyncio_internals import frames_of
@@ -15,7 +15,6 @@ _POSTS = {"start", "send", "emit", "publish", "checkpoint"}
 _RESULT = "@result"
 _OF_CONTEXTS = ("flo.functions.context", "flo.functions.blocking")
 _OF_AWAITS = ("SEND", "YIELD_VALUE", "RESUME")
-_OF_TYPES = ("LOAD_", "BUILD_TUPLE", "EXTENDED_ARG")
 _TAKES_RESULT = ("STORE_", "POP_TOP")
 _NO_NEXT = ("JUMP_FORWARD", "JUMP_BACKWARD", "RAISE_VARARGS", "RERAISE")
 
@@ -32,45 +31,6 @@ def guess(branch: Branch, frame: FrameType | None) -> tuple[Branch | None, bool]
                 follows = names and asks_context(each) and (is_sure or branch.leading not in names)
                 return owner if follows else None, is_sure
     return None, False
-
-
-def catches(branch: Branch) -> bool:
-    """Whether the present operation stands in a block that catches `StepError`. `Exception` counts
-    only in the innermost function, since wrappers and libraries catch it to pass it on."""
-    wanted = {"StepError", "FloError", "Exception", "return_exceptions"}
-    for _, each in _callers(branch, currentframe()):
-        if not str(each.f_globals.get("__name__")).startswith(("flo.", "asyncio.")):
-            if wanted & _caught_at(each.f_code, each.f_lasti):
-                return True
-            wanted.discard("Exception")
-    return False
-
-
-@lru_cache(maxsize=1024)
-def _caught_at(code: CodeType, offset: int) -> set[str]:
-    """The names in the `except` clauses and `with` lines around an await, and its keywords."""
-    listed = list(dis.get_instructions(code))
-    table = vars(dis.Bytecode(code))["exception_entries"]
-    handlers = {at: it.target for it in table for at in range(it.start, it.end)}
-    tries = {it.offset for it in listed if it.opname == "PUSH_EXC_INFO"}
-    around, names = set[int](), set[str]()
-    first, last, _, _ = list(code.co_positions())[offset // 2]
-    for this in listed:
-        line = this.positions.lineno if this.positions else None
-        if this.opcode in dis.hasconst and (first or 0) <= (line or -1) <= (last or 0):
-            names.update(value if type(value := code.co_consts[this.arg or 0]) is tuple else ())
-    while (offset := handlers.get(offset, -1)) >= 0:
-        if offset in tries:
-            around.add(handlers[offset])  # The clauses of one `try` share a handler.
-    for at, this in enumerate(listed):
-        if this.opname.startswith("CHECK_E") and handlers.get(this.offset) in around:
-            names |= _names(
-                takewhile(lambda it: it.opname.startswith(_OF_TYPES), listed[:at][::-1])
-            )
-        elif this.opname == "WITH_EXCEPT_START" and handlers.get(this.offset) in around:
-            line = this.positions.lineno if this.positions else None
-            names |= _names(it for it in listed if it.positions and it.positions.lineno == line)
-    return names
 
 
 def asks_context(frame: FrameType, *, is_wide: bool = True) -> bool:

@@ -3,11 +3,12 @@ steps, and notices when it can only wait."""
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from contextvars import Context
 from heapq import heappop, heappush
 from inspect import CORO_CREATED, getcoroutinestate
+from math import inf
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from flo.exceptions import ValidationError
@@ -60,6 +61,8 @@ _LOOK_S = 0.5
 """Between looks at branches that wait for something unknown, and at a pause."""
 _SHARED_S = 2.0
 """How long a run with `has_shared_state` stays awake before it is replayed."""
+_AWAKE_SHARE = 0.1
+"""Of the function's timeout. After it the end of a wait gets a new task, and so all of it."""
 _CALM_PASSES = 4
 """Passes of the loop in which the end of a task reaches those that gather it, and that is seen."""
 _PASSES_MAX = 1000
@@ -75,6 +78,15 @@ _WIND_DOWN_S = 300.0
 """How long its running steps may take after that."""
 _NO_UPCASTERS = Upcasters()
 _STOPPED = TaskOutcome(NextRunAction.RELEASE)
+_OVERDUE = (
+    "the run is suspended at its timeout, although a task awaits something other than ctx. Only a"
+    " durable wait or a periodic replay wakes it: move that await into a step"
+)
+_UNTRIED = (
+    "step {} ({}) has got a value of the wrong type, and a second replay cannot tell whether the"
+    " code handles that error, since it waits for something other than ctx, such as a lock. Patch"
+    " the step's value, or move that await into a step"
+)
 _NO_ROOM = ValidationError(f"the run has more than {LARGE_STEPS_MAX} steps: start a new run")
 
 _logger = logging.getLogger("flo.worker")
@@ -130,6 +142,7 @@ class Replay:
     # Without slots, CPython gives each instance of more than 30 attributes a slow dict.
     __slots__ = (
         "__weakref__",
+        "_active_s",
         "_alarm",
         "_awake_s",
         "_beginning",
@@ -138,6 +151,7 @@ class Replay:
         "_finishes_steps",
         "_has_retried",
         "_held_up_s",
+        "_is_overdue",
         "_is_paused",
         "_judge_at_s",
         "_lagging_s",
@@ -149,21 +163,24 @@ class Replay:
         "_operations",
         "_readers",
         "_ready",
+        "_renew_at_s",
         "_resting",
         "_slot",
         "_timer",
         "_unknown_s",
+        "_unreadable",
         "_waiting",
         "_watch",
         "cancelled",
         "encode_input",
+        "expired",
         "failure",
         "followers",
+        "handled",
         "has_due_timeouts",
         "has_received",
         "has_searched",
         "has_shared_state",
-        "has_timed_out",
         "host",
         "is_cacheable",
         "is_sealed",
@@ -172,6 +189,7 @@ class Replay:
         "policy",
         "probe",
         "refusal",
+        "run_trial",
         "running",
         "searched_frame",
         "secrets",
@@ -217,6 +235,11 @@ class Replay:
         self.followers: set[asyncio.Task[None]] = set()
         """They wait for the results of effects that were cut off, and count as running steps."""
         self.probe: Probe | None = None
+        self.run_trial: Callable[[JournalStepEntry], Awaitable[bool | None]] | None = None
+        """Tells whether the code handles the error of a wait; None if that stays unknown."""
+        self.handled: dict[int | None, bool] = {}
+        """Its results, by the number of the wait."""
+        self._unreadable: _ParkedBranch | None = None
         self.has_searched = False
         """The code of all branches was searched for `ctx.compensate`."""
         self.searched_frame: FrameType | None = None
@@ -236,8 +259,8 @@ class Replay:
         """A step may have left the run's objects in the context of a pooled connection. They then
         look exposed, but do not in a replay, which skips the step."""
         self.has_due_timeouts = False
-        self.has_timed_out = False
-        """A durable timeout has expired, and the code has not used the context since."""
+        self.expired: timers.Timeout | None = None
+        """The durable timeout since whose expiry the code has not used the context."""
         self.is_cacheable = False
         """If the run can only wait, `drive` may leave its code alive."""
         self._resting: dict[asyncio.Future[Any], Any] | None = None
@@ -258,7 +281,7 @@ class Replay:
         self._timer: asyncio.TimerHandle | None = None
         self._watch: asyncio.Task[RunDetails] | None = None
         self._alarm: asyncio.TimerHandle | None = None
-        self._must_ask = self._must_sync = self._is_paused = False
+        self._must_ask = self._must_sync = self._is_paused = self._is_overdue = False
         self._has_retried = False
         self._needs_next_task = False
         """A step waits for the throttle, so the task ends when the running steps have ended."""
@@ -267,6 +290,8 @@ class Replay:
         """Since when the stored end of a timeout waits for a slow branch."""
         self._awake_s: float | None = None
         """Since when the run waits without its slot."""
+        self._active_s, self._renew_at_s = 0.0, inf
+        """When the code last got an end or began work; see `_AWAKE_SHARE`."""
         self._unknown_s = self._judge_at_s = 0.0
         """When `_judge` has first found a branch that can be woken from outside; its next time."""
         self._doubts: list[tuple[JournalStepEntry, str]] = []
@@ -308,7 +333,7 @@ class Replay:
             )
         branch.uses_context = True
         if self.tree.has_forked:
-            branch.polls, self.has_timed_out = 0, False
+            branch.polls, branch.has_timeout, self.expired = 0, bool(branch.timeouts), None
             for timeout in branch.timeouts:
                 timeout.note_work()
         return branch
@@ -402,9 +427,12 @@ class Replay:
             return True
         return bool(self.unstored_s) and self.host.stalls.endangers(self.unstored_s)
 
-    def may_see(self, entry: JournalStepEntry) -> bool:
-        """Whether `until` would return at once."""
-        return entry.turn > 0 and self.tree.size == 1 and not self.tree.is_closed
+    def try_show(self, entry: JournalStepEntry) -> bool:
+        """Replaces `until` if that would return at once."""
+        if entry.turn <= 0 or self.tree.size != 1 or self.tree.is_closed:
+            return False
+        self.tree.shown = entry.turn
+        return True
 
     async def begin(self, new_id: bytes) -> None:
         """Returns when the branch may do something new: after all stored ends were shown, one of
@@ -455,6 +483,7 @@ class Replay:
         self.check_open()
         turn = _turn_of(entries, need or 1)
         if turn and self.tree.size == 1:
+            self.tree.shown = turn
             return turn
         parked = _ParkedBranch(self.branch(), entries, need)
         if turn:
@@ -467,6 +496,27 @@ class Replay:
             self._waiting.discard(parked)
             self.abandon(entries)
             raise
+
+    async def handles(self, entry: JournalStepEntry, error: BaseException) -> bool:
+        """Whether the code would handle the error of this wait. It sees no other end meanwhile."""
+        if self.failure or self.run_trial is None:
+            return False
+        parked = self._unreadable = _ParkedBranch(self.branch(), (entry,))
+        try:
+            await self._park(parked)
+        except asyncio.CancelledError:
+            self.abandon((entry,))
+            raise
+        return self.handled[entry.number]
+
+    async def _try_error(self, parked: _ParkedBranch) -> None:
+        assert self.run_trial is not None
+        (entry,), self._unreadable = parked.entries, None
+        if (is_handled := await self.run_trial(entry)) is None:
+            self.end(blocked(_UNTRIED.format(entry.number, text_of(entry.step.id))))
+        else:
+            self.handled[entry.number] = is_handled
+            parked.resume(0)
 
     def call_at_end(
         self, entry: JournalStepEntry, expire: Callable[[], None], at_s: float
@@ -555,7 +605,9 @@ class Replay:
     def end(self, ending: TaskOutcome) -> None:
         """Ends the task. Nothing that the code does from now on has an effect."""
         if self._ending is None:
-            if self.matcher.is_behind:
+            if self.matcher.renamed and self.matcher.renamed.may_repeat:
+                self.journal.keep_only_work(self.matcher.renamed.new_ids)
+            elif self.matcher.is_behind:
                 self.journal.discard()
             self._ending = ending
             self.tree.is_closed = True
@@ -574,6 +626,12 @@ class Replay:
         self.end(ending)
         self.wake()
 
+    def leave_if_awake(self) -> bool:
+        """At the function's timeout. Returns true if the task now ends without a failure."""
+        self._is_overdue = self._awake_s is not None and self.open_waits > 0 and self._has_room
+        self.wake()
+        return self._is_overdue
+
     def cut_off(self) -> NoReturn:
         """Ends this branch of a sealed replay, and those that join it. The others may still have
         stored ends to see, and undos to register."""
@@ -582,11 +640,22 @@ class Replay:
             each.is_cut_off |= path.startswith(each.path) and each not in in_steps
         raise asyncio.CancelledError
 
+    def _new_ids(self) -> list[bytes]:
+        parked = (it.new_id for it in self._beginning + self._readers if not it.future.done())
+        return [*parked, *self.journal.unsent_ids]
+
     def block_if_behind(self, *, has_ended: bool = False) -> bool:
-        """For code that has come to rest, or to its end. Returns whether it has blocked the run."""
-        new_ids = [it.new_id for it in self._beginning + self._readers if not it.future.done()]
-        paths = self.tree.paths() | ({b"": False} if has_ended else {})
-        mismatch = self.matcher.unasked(new_ids + self.journal.unsent_ids, paths)
+        """For code that has come to rest, or to its end. Returns whether it has ended the task."""
+        new_ids, paths = self._new_ids(), self.tree.paths() | ({b"": False} if has_ended else {})
+        found = None
+        if (renamed := self.matcher.renamed) and renamed.may_repeat:
+            found = renamed.resolve(set(new_ids), is_final=has_ended or not any(paths.values()))
+        if isinstance(found, NewStep):
+            self.end(TaskOutcome(NextRunAction.RELEASE))
+            self.journal.add(found)
+            return True
+        paths |= dict.fromkeys(self.tree.after_timeouts(new_ids), False)
+        mismatch = self.matcher.repeated(found) if found else self.matcher.unasked(new_ids, paths)
         if mismatch is None:
             self.matcher.go_ahead()
         else:
@@ -625,6 +694,8 @@ class Replay:
             self.tree.plant(root)
         if self.journal.is_guarded:
             self._heed_stop()
+        self._active_s = now_s = self._loop.time()
+        self._renew_at_s = now_s + _AWAKE_SHARE * (self.journal.deadline_s - now_s)
         try:
             await asyncio.sleep(0)
             while self._ending is None:
@@ -648,6 +719,7 @@ class Replay:
             if self.has_due_timeouts:
                 timers.expire_due(self)
             self._end_watch()
+            self.run_trial = None
 
     async def _await_steps(self) -> None:
         with suppress(TimeoutError):
@@ -670,7 +742,7 @@ class Replay:
     def close(self) -> None:
         """Cancels the code."""
         self._operations.clear()
-        self._finishes_steps = False
+        self._finishes_steps, self.expired = False, None
         self.cancelled, self.searched_frame, self._resting = self.tree.close(), None, None
 
     @property
@@ -690,7 +762,7 @@ class Replay:
         self.task, self._slot = task, slot
         self._resting = self._ending = self._timer = self._alarm = None
         self._must_sync, self.tree.is_closed = must_read, False
-        self.unstored_s, self._has_retried = 0.0, False
+        self.unstored_s, self._has_retried, self._is_overdue = 0.0, False, False
         self._unknown_s = self._judge_at_s = 0.0
         self._note_turns()
 
@@ -733,6 +805,7 @@ class Replay:
         tree, now_s = self.tree, self._loop.time()
         is_held = self.failure or self.matcher.is_behind
         is_waiting = (self._waiting or tree.timeouts) and not (self._beginning or self._must_sync)
+        is_waiting = is_waiting and self._is_quiet(now_s)
         is_due = now_s >= self._judge_at_s and not (self._ready or self.running)
         if not (is_due and (is_held or is_waiting) and self.may_search) or tree.has_timers():
             return BranchActivity.FOREIGN
@@ -742,6 +815,11 @@ class Replay:
         self._unknown_s = self._unknown_s or now_s
         self._judge_at_s = 2 * now_s - self._unknown_s + CHECKPOINT_S
         return BranchActivity.FOREIGN
+
+    def _is_quiet(self, now_s: float) -> bool:
+        is_crowded = self._awake_s is not None and self.task.run not in self.host.awake
+        until_s = min(self._active_s + self.host.quiet_s, self._renew_at_s)
+        return now_s >= until_s or is_crowded or self._is_leaving
 
     def exposed(self) -> list[Branch]:
         """The branches that something outside the run may wake, timers aside."""
@@ -773,7 +851,13 @@ class Replay:
         is_idle = not self.running and activity is not BranchActivity.THREAD
         may_begin = self._beginning and not self._is_leaving and not self.failure
         is_early = activity is BranchActivity.FOREIGN and self._ready and self._is_timeout_early()
-        if self.has_due_timeouts and (is_early or not self._ready):
+        if self._unreadable is not None:
+            await self._try_error(self._unreadable)
+        elif self._is_overdue and (
+            self._ready or self._beginning or not (is_idle and self._waiting)
+        ):
+            self.end(TaskOutcome(NextRunAction.RELEASE))
+        elif self.has_due_timeouts and (is_early or not self._ready):
             timers.expire_due(self)
         elif is_early:
             await self._listen_briefly()
@@ -814,7 +898,11 @@ class Replay:
             self._slot.leave()  # The children that it waits for may need it.
             await self._listen()
         else:
-            self.journal.wake_later()
+            if self._is_overdue and not self.journal.has_woken:
+                self.warn(_OVERDUE)
+            self.journal.wake_later(
+                b"awake at its timeout" if self._is_overdue else b"worker is full"
+            )
             self.end(TaskOutcome(NextRunAction.WAIT, amount=self._least()))
 
     def _may_stay_awake(self) -> bool:
@@ -823,9 +911,13 @@ class Replay:
         if self._awake_s is None:
             self._awake_s = now_s
             self.host.awake.add(self.task.run, now_s)
-        if self.task.run in self.host.awake or not self._is_awake_for(_LOOK_S):
-            return True
-        return self.open_waits >= WAITS_MAX or self.journal.count >= self.journal.steps_max
+        has_place = self.task.run in self.host.awake or not self._is_awake_for(_LOOK_S)
+        return (has_place and not self._is_overdue) or not self._has_room
+
+    @property
+    def _has_room(self) -> bool:
+        """For a sleep of the worker's own."""
+        return self.open_waits < WAITS_MAX and self.journal.count < self.journal.steps_max
 
     def _is_awake_for(self, seconds: float) -> bool:
         return self._awake_s is not None and self._loop.time() - self._awake_s >= seconds
@@ -871,8 +963,9 @@ class Replay:
         is_overdue, now_s = False, self._loop.time()
         if activity is BranchActivity.FOREIGN and (has_work or self._waiting):
             self._held_up_s = self._held_up_s or now_s
+            has_work &= not (self.tree.has_timers() and self.tree.after_timeouts(self._new_ids()))
             is_overdue = now_s - self._held_up_s >= (CATCH_UP_S if has_work else _CATCH_UP_IDLE_S)
-        if activity is BranchActivity.JOINED or is_overdue:
+        if (activity is BranchActivity.JOINED or is_overdue) and not self.running:
             self.block_if_behind()
         else:
             await self._listen_briefly()
@@ -895,12 +988,15 @@ class Replay:
         self.end(failure)
 
     async def _resume(self) -> None:
-        if not self._slot.is_taken:
+        self._active_s = self._loop.time()
+        if self._awake_s is not None and self._ready and self._active_s > self._renew_at_s:
+            self.end(TaskOutcome(NextRunAction.RELEASE))
+        elif not self._slot.is_taken:
             self._end_awake()
             await self._slot.take()
         elif self._ready:
             turn, _, parked = heappop(self._ready)
-            self._lagging_s = None
+            self._lagging_s, self.tree.shown = None, turn
             parked.resume(turn)
         else:
             beginning, self._beginning = self._beginning, []

@@ -21,7 +21,7 @@ from flo.exceptions import (
     WaitTimeoutError,
 )
 from flo.functions._runtime.determinism.fingerprints import mark_of_values
-from flo.functions._runtime.durable import children, cut_code, lookahead, map_limits, refusals
+from flo.functions._runtime.durable import children, cut_code, map_limits, refusals
 from flo.functions._runtime.durable.branches import current
 from flo.functions._runtime.durable.replay import Replay
 from flo.functions._runtime.interruption.time_limits import TIMEOUT_ERROR, limited
@@ -100,7 +100,12 @@ def place_of(
     replay: Replay, kind: StepKind, name: str, mark: StepFingerprint | None = None
 ) -> StepHeader:
     prefixed, encoded, number = _spelled(kind, name)
-    place = build(StepHeader, (replay.named_branch().next_id(prefixed), encoded, number))
+    branch, stored = replay.named_branch(), replay.journal.stored
+    place = build(StepHeader, (branch.next_id(prefixed), encoded, number))
+    if stored and place.id not in stored and replay.matcher.renamed and not replay.tree.is_closed:
+        # The path is the seed of `ctx.random`.
+        digest = None if branch.random else replay.matcher.digest_of(mark)
+        replay.matcher.renamed.note(place.id, encoded, digest, branch.origin, replay.tree.shown)
     if mark is not None:
         replay.ask(place.id, mark)
     return place
@@ -145,20 +150,23 @@ async def step(
         tries += 1
         pause, entry = entry, stored.pop(place.part(tries).id, None) if stored else None
         if entry is None:
-            if replay.journal.has_writes:
-                await replay.after_writes(place.id)
-            if effect is not None and replay.journal.needs_guard:
-                replay.journal.must_store = True  # The guard shares the report of the beginning.
-            if not replay.may_begin():
-                await replay.begin(place.id)
-            if pause is not None and replay.journal.throttles_retries:
-                await replay.pass_throttle(place.id, pause)
-            is_first = (
-                effect is not None and effect.is_guessed and await _store_beginning(replay, place)
-            )
-            while replay.is_checkpoint_overdue():
-                await replay.begin_later(place.id)
-            entry = await _try(replay, place, work, codec, rules, tries=tries)
+            try:
+                if replay.journal.has_writes:
+                    await replay.after_writes(place.id)
+                if effect is not None and replay.journal.needs_guard:
+                    replay.journal.must_store = True  # The guard shares the beginning's report.
+                if not replay.may_begin():
+                    await replay.begin(place.id)
+                if pause is not None and replay.journal.throttles_retries:
+                    await replay.pass_throttle(place.id, pause)
+                is_first = effect and effect.is_guessed and await _store_beginning(replay, place)
+                while replay.is_checkpoint_overdue():
+                    await replay.begin_later(place.id)
+                entry = await _try(replay, place, work, codec, rules, tries=tries)
+            except asyncio.CancelledError:
+                if replay.expired is not None:  # Also before it begins, as in a replay.
+                    replay.expired.cuts.append(rules.undo is not None)
+                raise
             is_new = entry.step.kind != _TRY
             has_failed = not is_new or entry.step.status == _FAILED
             if is_first and has_failed and not entry.step.output.startswith(TIMEOUT_ERROR):
@@ -169,7 +177,7 @@ async def step(
                 (begun.remove if is_new else begun.add)(place.part(0).id)
     if effect is not None:
         effect.has_result = entry.step.status == _DONE
-    if not replay.may_see(entry):
+    if not replay.try_show(entry):
         await replay.until((entry,))
     if entry.step.status != _DONE:
         raise StepError(name, text_of(entry.step.output))
@@ -384,7 +392,7 @@ async def _next_input(
                 return entry, _outcome(replay, entry, codec, what)
             except StepError as error:
                 may_skip = replay.policy.skips_invalid and ended.status == _DONE
-                if not may_skip or replay.doubted() or lookahead.catches(replay.branch()):
+                if not may_skip or replay.doubted() or await replay.handles(entry, error):
                     raise
                 _skip(replay, skip_id, error)
         part += 1

@@ -11,6 +11,7 @@ from contextlib import suppress
 from contextvars import Context
 from functools import partial
 from math import ceil
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from flo.functions._runtime.durable.asyncio_internals import (
@@ -22,8 +23,9 @@ from flo.functions._runtime.durable.asyncio_internals import (
     timeout_user,
 )
 from flo.functions._runtime.durable.branches import Branch, current
+from flo.functions._runtime.interruption.time_limits import TIMEOUT_ERROR
 from flo.functions._store.step_fingerprints import PLAIN
-from flo.functions._store.step_ids import TIMEOUT
+from flo.functions._store.step_ids import RETRIED, TIMEOUT
 from flo.wire.limits import TTL_MS_MAX
 from flo.wire.messages.run import NewStep
 from flo.wire.run_terms import WAITS_MAX, StepKind, StepStatus
@@ -38,6 +40,7 @@ _POLL_S_MAX = 59.9
 """A longer timeout is durable even then."""
 _CATCH_UP_S = 0.5
 _EMPTY = Context()
+_DONE = StepStatus.DONE.value
 
 
 class Timeout:
@@ -60,8 +63,11 @@ class Timeout:
     ) -> None:
         name = "" if name == getattr(code, "__name__", None) else name
         self._replay, self.branch, self._work, self.at_s = replay, branch, work, at_s
+        self._ids = branch.twin()
         self.is_local = True
         self.is_due = self.is_durable = self.was_examined = self._has_work = False
+        self.cuts: list[bool] = []
+        """For each unfinished step that its expiry has cancelled, whether that declares an undo."""
         branch.timeouts += (self,)
         branch.tree.timeouts[self] = None
         branch.tree.size += 1  # Its branch now leaves the order of ends to the driver.
@@ -81,12 +87,26 @@ class Timeout:
         if not self._has_work and self in self.branch.tree.timeouts:
             self._has_work = self.is_durable = True
             self.branch.polls, self.is_poll = 0, False
-            self._take_id(self.branch.next_id(TIMEOUT))
+            self._take_id(self._ids.next_id(TIMEOUT))
 
     def _take_id(self, step_id: bytes) -> None:
-        self._id = step_id
-        if self.is_local and (entry := self._replay.journal.stored.pop(step_id, None)):
-            self._follow(entry)
+        stored = self._replay.journal.stored
+        if self.is_local:
+            self._id, self.retries = step_id, 0
+            while stored.pop(RETRIED + self._id, None):
+                stored.pop(self._id, None)
+                self.retries += 1
+                self._id = b"%b.%d" % (step_id, self.retries)
+            if entry := stored.pop(self._id, None):
+                self._follow(entry)
+
+    def retry(self) -> None:
+        """Makes the next replay ignore its expiry, and wait for the code that it has cut off."""
+        journal, output = self._replay.journal, TIMEOUT_ERROR + b"asyncio"
+        new = NewStep(RETRIED + self._id, b"retry", StepKind.VALUE.value, _DONE, output)
+        journal.give_turn(journal.add(new))
+        if left := journal.timeouts.code_left:
+            journal.timeouts.expired(left, lambda _: False)
 
     def _follow(self, entry: "JournalStepEntry") -> None:
         self._disarm()
@@ -106,7 +126,8 @@ class Timeout:
         if self in self.branch.tree.timeouts:
             work = self._work
             self.cancel()
-            self._replay.has_timed_out = self.branch.tree.is_expiry_stored = not self.is_local
+            self._replay.expired = None if self.is_local else self
+            self.branch.tree.is_expiry_stored = not self.is_local
             self.branch.polls += not self.is_local
             work()
 
@@ -125,7 +146,7 @@ class Timeout:
         with suppress(asyncio.CancelledError):  # The run has too many steps.
             if self.is_due:
                 replay.ask(self._id, PLAIN)
-                new = NewStep(self._id, TIMEOUT, StepKind.VALUE.value, StepStatus.DONE.value)
+                new = NewStep(self._id, TIMEOUT, StepKind.VALUE.value, _DONE)
                 entry = replay.finish(new)
             else:
                 new = NewStep(self._id, TIMEOUT, StepKind.SLEEP.value, StepStatus.OPEN.value)
@@ -186,7 +207,7 @@ def is_stored_expiry(replay: "Replay", error: BaseException) -> bool:
     if isinstance(error, BaseExceptionGroup):
         return any(is_stored_expiry(replay, each) for each in error.exceptions)
     return isinstance(error, TimeoutError) and (
-        replay.has_timed_out or (replay.tree.is_expiry_stored and is_raised_by_asyncio(error))
+        bool(replay.expired) or (replay.tree.is_expiry_stored and is_raised_by_asyncio(error))
     )
 
 
@@ -212,17 +233,25 @@ def _routed(schedule: Callable[..., Any], origin_s: Callable[[], float]) -> Call
         if is_event_loop(frame) or module_of(user or frame).startswith("flo."):
             return schedule(*args, **options)
         is_named = not branch.is_shuffled and branch.task in (None, asyncio.current_task())
-        if user and tree.new_timeout and is_named:
-            return tree.new_timeout(
-                branch, name=user.f_code.co_name, at_s=origin_s() + seconds, work=work
-            )
+        branch.has_timeout |= bool(user) or module_of(frame) != "asyncio.tasks"
+        name = user.f_code.co_name if user and is_named else None
+        leave: Callable[[], None] | None = None
 
         def run() -> None:
             tree.timers.pop(work, None)
+            if leave is not None:
+                leave()
             work()
 
-        tree.prune_timers()
-        handle = tree.timers[work] = schedule(seconds, run, **options)
-        return handle
+        handle: Timeout | asyncio.Handle
+        if name and tree.new_timeout:
+            handle = tree.new_timeout(branch, name=name, at_s=origin_s() + seconds, work=run)
+        else:
+            tree.prune_timers()
+            handle = tree.timers[work] = schedule(seconds, run, **options)
+        if name is None or tree.renamed is None:
+            return handle
+        leave = branch.enter_timeout(name)
+        return SimpleNamespace(cancel=lambda: (leave(), handle.cancel()))
 
     return route

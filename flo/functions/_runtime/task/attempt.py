@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Sequence
 from contextlib import suppress
 from functools import partial
 from time import monotonic
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
 from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
@@ -25,10 +25,12 @@ from flo.exceptions import (
 from flo.functions import blocking
 from flo.functions._history.calls import read_notes
 from flo.functions._runtime.determinism.progress import is_work, without_wind_down
+from flo.functions._runtime.determinism.renamed_tasks import RenamedTasks
 from flo.functions._runtime.durable import operator_waits, refusals, rollback, saga, timers
 from flo.functions._runtime.durable.probe import Probe
 from flo.functions._runtime.durable.replay import Replay
-from flo.functions._runtime.durable.steps import StepOptions, is_permanent
+from flo.functions._runtime.durable.steps import StepOptions, backoff_ms, is_permanent
+from flo.functions._runtime.durable.trial import Trial
 from flo.functions._runtime.interruption.leftovers import Pending
 from flo.functions._runtime.interruption.stopped_code import StoppedCode
 from flo.functions._runtime.interruption.time_limits import ThreadCallTimeLimit, limited, overdue
@@ -83,6 +85,8 @@ _FAILURES = (NextRunAction.AGAIN, NextRunAction.FAIL)
 _SUCCESSES = (NextRunAction.COMPLETE, NextRunAction.CONTINUE)
 _RELEASED = TaskOutcome(NextRunAction.RELEASE)
 _AFTER_TIMED_OUT_CODE = TaskOutcome(NextRunAction.RELEASE, amount=RETRY_MS)
+
+_R = TypeVar("_R", bound=Replay)
 
 _logger = logging.getLogger("flo.worker")
 
@@ -432,16 +436,34 @@ class FunctionRunAttempt:
             self._ahead = [] if self._replay is None else self._replay.ahead()
             if self._replay is not None and self._journal.undos and not self._is_final(ending):
                 self._ahead = without_wind_down(self._ahead, self._replay.tree.paths())
-            if self._journal.rollback is None and not self._is_known_as_blocked():
+            is_real = self._journal.rollback is None and not isinstance(self._replay, Trial)
+            if is_real and not self._is_known_as_blocked():
                 self._log_failure(error)
             return ending
 
     def _ending_after(self, error: BaseException) -> TaskOutcome:
         is_late = self._replay is not None and timers.is_stored_expiry(self._replay, error)
+        if is_late and not is_permanent(error) and (retry := self._retry_timeout(error)):
+            return retry
         if is_late or is_permanent(error):
             return TaskOutcome(NextRunAction.FAIL, describe(error))
         asked_ms = retry_delay_ms(error, self._host.gateway.now_ms())
         return TaskOutcome(NextRunAction.AGAIN, describe(error), asked_ms)
+
+    def _retry_timeout(self, error: BaseException) -> TaskOutcome | None:
+        """A timeout that has cut off steps without an undo begins again. Its steps reset the run's
+        count of failures, so it counts for itself."""
+        replay, settings = self._replay, self._function._settings
+        if replay is None or replay.failure or not (timeout := replay.expired):
+            return None
+        if not timeout.cuts or any(timeout.cuts) or self._journal.count >= self._journal.steps_max:
+            return None
+        timeout.retry()
+        if failures := (timeout.retries + 1) % settings.attempts:
+            ms = settings.backoff_first_ms, settings.backoff_max_ms
+            pause_ms = backoff_ms(*ms, failures, self.task.run)
+            return TaskOutcome(NextRunAction.AGAIN, describe(error), pause_ms)
+        return None
 
     async def _settled_arguments(self, data: bytes) -> tuple[object, ...]:
         """With the defaults of earlier tasks. A job stores new ones before its code runs."""
@@ -513,8 +535,8 @@ class FunctionRunAttempt:
             begun = work() if function._is_async else self._host.run_blocking(work)
             ms = settings.task_ms
             return limited(begun, ms, self.timeouts.expired) if ms else begun
-        backoff_ms = settings.backoff_first_ms, settings.backoff_max_ms
-        context = Context(replay, StepOptions(settings.attempts, backoff_ms))
+        pauses_ms = settings.backoff_first_ms, settings.backoff_max_ms
+        context = Context(replay, StepOptions(settings.attempts, pauses_ms))
         if function._is_async:
             return cast(Awaitable[object], code(context, *arguments))
         return blocking.in_thread(replay, partial(code, blocking.Context(context), *arguments))
@@ -553,13 +575,17 @@ class FunctionRunAttempt:
                 TaskOutcome(NextRunAction.FAIL, journal.rollback),
                 True,
             )
-        self._set_timeouts(replay)
+        self._prepare_tree(replay)
+        if replay.tree.renamed is not None:
+            replay.matcher.watch(replay.tree.renamed)
         if journal.is_strict:
             replay.verify_input = partial(verify_input, self._function)
             replay.tree.refuse = partial(refusals.reject_soon, replay, asyncio.get_running_loop())
         return await self._drive_code(replay, is_resumed=False)
 
-    def _set_timeouts(self, replay: Replay) -> None:
+    def _prepare_tree(self, replay: Replay) -> None:
+        if replay.journal.stored:
+            replay.tree.renamed = RenamedTasks(replay.journal)
         if replay.policy.has_durable_timeouts and not self.task.step_count:
             self._journal.marks.make_timeouts_durable()
         if self._journal.marks.has_durable_timeouts:
@@ -569,6 +595,7 @@ class FunctionRunAttempt:
         journal = self._journal
         if self._scope.progress is not None:
             self._scope.progress.replay = replay
+        replay.run_trial = partial(self._handles, replay)
         ending = await self._replay_code(replay, is_resumed=is_resumed)
         if replay.running:
             limit_ms = self._function._settings.task_ms
@@ -635,17 +662,9 @@ class FunctionRunAttempt:
     async def _probe(
         self, replay: Replay, steps: Sequence[Step], results: dict[bytes, object]
     ) -> Probe:
-        order = max(each.order for each in steps)
-        task = self.task._replace(memo=b"", order=order, step_count=len(steps))
-        other = FunctionRunAttempt(self._host, self._function, task)
-        other.slot.leave()
+        other, probe = self._second_replay(Probe, replay, steps, max(it.order for it in steps))
         other._scope = self._scope
-        other._journal.load(steps)
-        probe = other._replay = Probe(self._host, task, other._journal, self.slot, replay.policy)
-        probe.encode_input, probe.trigger = replay.encode_input, replay.trigger
-        probe.upcasters = replay.upcasters
         probe.prepare(results)
-        self._set_timeouts(probe)
         try:
             await other._replay_code(probe, is_resumed=False)
         finally:
@@ -653,10 +672,50 @@ class FunctionRunAttempt:
             replay.cancelled += probe.cancelled
         return probe
 
-    async def _replay_code(self, replay: Replay, *, is_resumed: bool) -> TaskOutcome:
+    async def _handles(self, replay: Replay, entry: JournalStepEntry) -> bool | None:
+        """The code may branch on what an operation returns in its handler, so both ways count."""
+        read = partial(self._host.gateway.steps, self.task.run, (), self._journal.count)
+        steps = await insist(read)
+        limit_ms = _SEALED_MS + round(1000 * (monotonic() - self.timeouts.began_at))
+        for answer in (True, None):
+            other, trial = self._second_replay(Trial, replay, steps, steps[entry.number or 0].order)
+            other._scope.replay, other._scope.trigger = trial, self._scope.trigger
+            trial.prepare(replay, entry.number, answer)
+            outer = running.get()
+            try:
+                other.enter()
+                await other._replay_code(trial, is_resumed=False, sealed_ms=limit_ms)
+                is_handled = trial.is_caught and not trial.ends_run(other.error)
+            finally:
+                self._scope.handler.open()
+                running.set(outer)
+                other.error = trial.error = None
+                await other._clean_up(trial)
+                other._scope.close()
+            if is_handled is not False or not trial.answers:
+                break
+        return is_handled
+
+    def _second_replay(
+        self, kind: type[_R], replay: Replay, steps: Sequence[Step], order: int
+    ) -> "tuple[FunctionRunAttempt, _R]":
+        """It shows the ends up to `order`."""
+        task = self.task._replace(memo=b"", order=order, step_count=len(steps))
+        other = FunctionRunAttempt(self._host, self._function, task)
+        other.slot.leave()
+        other._journal.load(steps)
+        second = other._replay = kind(self._host, task, other._journal, self.slot, replay.policy)
+        second.encode_input, second.trigger = replay.encode_input, replay.trigger
+        second.upcasters = replay.upcasters
+        self._prepare_tree(second)
+        return other, second
+
+    async def _replay_code(
+        self, replay: Replay, *, is_resumed: bool, sealed_ms: int = _SEALED_MS
+    ) -> TaskOutcome:
         limit_ms = self._function._settings.task_ms
         if replay.is_sealed:
-            limit_ms = min(limit_ms or _SEALED_MS, _SEALED_MS)
+            limit_ms = min(limit_ms or sealed_ms, sealed_ms)
         if (names := self._function._secrets) and not is_resumed:
             try:
                 values = await insist(partial(self._host.read_secrets, names))
@@ -672,6 +731,8 @@ class FunctionRunAttempt:
         late = TaskOutcome(NextRunAction.AGAIN, describe(overdue(limit_ms)))
 
         def interrupt() -> list[Pending]:
+            if replay.leave_if_awake():
+                return []
             replay.interrupt(late)
             branches = replay.tree.branches.items()
             return [*(task for task, branch in branches if branch.uses_context), *replay.shielded]

@@ -4,7 +4,7 @@ import asyncio
 import re
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, cast
 
@@ -503,14 +503,19 @@ class Journal:
             step = wire.NewStep(EARLY_EVENTS, b"early events", StepKind.VALUE.value, _DONE)
             self.give_turn(self.add(step))
 
-    def wake_later(self) -> None:
+    @property
+    def has_woken(self) -> bool:
+        """Whether an earlier task has used `wake_later`."""
+        return self._wake is not None
+
+    def wake_later(self, name: bytes) -> None:
         """Adds a sleep of the worker's own. It doubles while nothing else happens in the run."""
         last, ms = self._wake, _WAKE_MS
         if last is not None:
             self.abandon(last)
             if last.turn == self._turn and isinstance(last.step, wire.Step):
                 ms = max(ms, min(2 * (last.step.ended_ms - last.step.began_ms), _WAKE_MS_MAX))
-        self.add(wire.NewStep(WAKE, b"worker is full", StepKind.SLEEP.value, _OPEN, ms=ms))
+        self.add(wire.NewStep(WAKE, name, StepKind.SLEEP.value, _OPEN, ms=ms))
 
     def give_turn(self, entry: JournalStepEntry) -> None:
         self._turn += 1
@@ -547,9 +552,13 @@ class Journal:
         self._abandoned.clear()
         self.marks.cut(self._stored_count)
 
-    def keep_only_work(self) -> None:
-        """Forgets what unfitting code has asked for since the last step that it has completed."""
+    def keep_only_work(self, repeated: Collection[bytes] = ()) -> None:
+        """Forgets what unfitting code has asked for since the last step that it has completed, and
+        the steps with these ids."""
         self._abandoned.clear()
+        self._unsent = deque(
+            each for each in self._unsent if each[0].id.removeprefix(COMPENSATE) not in repeated
+        )
         while self._unsent:
             last = self._unsent[-1][0]
             if last.kind == StepKind.STEP and last.status == StepStatus.DONE:

@@ -155,6 +155,7 @@ def _stand_in(given: object) -> Callable[..., object]:
 class _InMemoryWorkerRuntime(WorkerRuntime):
     uses_markers = False
     keeps_errors = True
+    quiet_s = 0.0
 
     def __init__(self, gateway: Gateway, replaced: Mapping[str, object]) -> None:
         super().__init__(gateway, b"test", WAITS_MAX)

@@ -35,6 +35,9 @@ class WorkerRuntime:
     keeps_errors = False
     """Whether `FunctionRunAttempt.error` outlasts the task. Its traceback holds the code's local
     values."""
+    quiet_s = 2.0
+    """How long tasks that wait for each other stay awake. A replay for each end would cost the
+    square of a fan-out's size."""
 
     def __init__(self, gateway: Gateway, worker: bytes, concurrency: int) -> None:
         self.gateway = gateway
