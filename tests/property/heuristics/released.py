@@ -8,6 +8,8 @@ _CORRECTED = (
     ("829fb162 2734493c", (1, 2), ["function timeout"]),
     # The replay got a semaphore whose timeout the code had acted on, and blocked.
     ("829fb162 2734493c", (2,), ["late semaphore"]),
+    # A replay went through the set of `asyncio.wait` in another order.
+    ("829fb162", (1, 2), ["loop over done"]),
     # The timeout never fired, as the run was suspended.
     ("829fb162", (2,), ["late wait"]),
     # Any sender could end the run with a message of the wrong type.
