@@ -34,7 +34,7 @@ class Trial:
             self._judge("plain", self._execute(execute, "plain"), may_block=False)
 
     def cautious(self):
-        setting = ("exposed", "opaque")[self.program.seed % 2]
+        setting = ("exposed", "opaque", "impatient")[self.program.seed % 3]
         self._judge(setting, self._execute(execute, setting), may_block=True)
 
     def wrapped(self):

@@ -47,7 +47,7 @@ class Shop:
 
 @contextmanager
 def _replaced(**answers):
-    """In every module of the runtime that has imported these functions."""
+    """In every module of the runtime that has these names."""
     modules = [it for name, it in sys.modules.items() if name.startswith("flo.functions._runtime")]
     with ExitStack() as stack:
         for name, answer in answers.items():
@@ -110,6 +110,7 @@ SETTINGS = {
     "renamed": ExitStack,
     "exposed": _exposed,
     "opaque": _opaque,
+    "impatient": lambda: _replaced(CATCH_UP_S=0, _CATCH_UP_IDLE_S=0),
     "wrappers": _wrappers,
     "factory": _factory,
 }

@@ -96,6 +96,7 @@ seen = [each.result() for each in tasks]""",
     "wait_for task": _joined(_EVENT, "await asyncio.wait_for(task, 900)"),
     "wait_for": Kind("seen = await asyncio.wait_for({a}(ctx), 900)"),
     "timeout": Kind("async with asyncio.timeout(900):\n    seen = await {a}(ctx)"),
+    "local sleep": Kind("await asyncio.sleep(0.4)\nseen = await {a}(ctx)"),
     "polling": Kind(
         """task = asyncio.create_task({a}(ctx))
 while not task.done():
