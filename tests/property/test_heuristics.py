@@ -51,3 +51,8 @@ def test_so_has_a_run_that_another_python_resumes(first):
 @pytest.mark.extended
 def test_every_difference_from_a_released_worker_is_listed(releases, first):
     assert not breaches("releases", first, releases)
+
+
+@pytest.mark.extended
+def test_the_run_of_a_released_worker_continues(releases, first):
+    assert not breaches("upgrade", first, releases)

@@ -5,6 +5,7 @@ cautious   the heuristics give their cautious answers
 wrapped    a deploy begins or ends the wrapping or renaming of tasks
 python     the run moves to or from `--python`, which needs Flo's dependencies
 releases   the same program on released workers; `released.py` lists the differences
+upgrade    a released worker begins the run, and the present one continues it
 """
 
 # ruff: noqa: T201
@@ -49,7 +50,9 @@ def main(given, others):
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(usage=__doc__)
-    parser.add_argument("check", choices=("plain", "cautious", "wrapped", "python", "releases"))
+    parser.add_argument(
+        "check", choices=("plain", "cautious", "wrapped", "python", "releases", "upgrade")
+    )
     parser.add_argument("first", type=int)
     parser.add_argument("count", type=int, nargs="?")
     parser.add_argument("--python", required="python" in sys.argv)
@@ -58,7 +61,7 @@ if __name__ == "__main__":
     with ExitStack() as stack:
         if given.check == "python":
             others = [stack.enter_context(served(given.python))]
-        elif given.check == "releases":
+        elif given.check in ("releases", "upgrade"):
             directory = Path(stack.enter_context(TemporaryDirectory()))
             others = stack.enter_context(released_workers(directory))
         sys.exit(main(given, others))

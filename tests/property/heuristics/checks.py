@@ -73,6 +73,14 @@ class Trial:
             if counts[-1] > 2 * max(counts[:-1]):
                 self.breaches.append(f"too many executions: {counts[-1]} against {counts[:-1]}")
 
+    def upgrade(self):
+        """A released worker begins the run, without the parts that it gets wrong."""
+        seed, turn = self.program.seed, self.program.seed % 2
+        name = RELEASES[turn][:8]
+        self.program = Program(seed, without=corrected(name, self.program.edition))
+        workers = (self._others[turn], "plain"), (execute, "plain")
+        self._deploy(f"from {name}", *workers, may_block=False)
+
     def _execute(self, worker, *arguments, program=None):
         self.outcomes.append(worker((program or self.program).plan(), *arguments))
         return self.outcomes[-1]

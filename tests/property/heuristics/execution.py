@@ -14,6 +14,7 @@ from random import Random
 from types import SimpleNamespace
 from unittest.mock import patch
 
+from cluster.levels import NEWEST
 from flo import App, Context, FloError
 from flo.functions.run import Run
 from flo.wire.messages.run import RunTaskPoll
@@ -149,7 +150,7 @@ def _app_of(program, outcome, setting):
 
 async def _play(program, outcome, setting, until_s):
     app, function = _app_of(program, outcome, setting)
-    world = World(Random(program.seed), app, lambda: 0.1)
+    world = World(Random(program.seed), app, lambda: 0.1, getattr(outcome, "level", NEWEST))
     if hasattr(outcome, "logs"):
         for partition, log in zip(world.partitions, outcome.logs, strict=True):
             partition.log = log
@@ -184,7 +185,7 @@ async def _play(program, outcome, setting, until_s):
     outcome.reason, outcome.run = status.blocked or status.error, run._run
     outcome.steps = [f"{it.id} {it.status} {it.output[:60]}" for it in details.steps]
     outcome.errors += map(repr, world.errors)
-    outcome.now_s = world.loop.time()
+    outcome.now_s, outcome.level = world.loop.time(), world.partitions[0].replica.level
     outcome.logs = [each.log for each in world.partitions] if until_s < _END_S else None
 
 
