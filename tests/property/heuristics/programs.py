@@ -134,6 +134,19 @@ for task in tasks:
     "late semaphore": _late(
         "seen = await asyncio.wait_for(shop.seats({n}).acquire(), 1)", editions=(2,)
     ),
+    "late booking": Kind(
+        """late = asyncio.Event()
+async def work():
+    try:
+        await asyncio.wait_for(shop.seats({n}).acquire(), 1)
+        await ctx.step(shop.effect, "booking", {n})
+    except TimeoutError:
+        late.set()
+task = asyncio.create_task(work())
+seen = await late.wait()""",
+        "True",
+        editions=(2,),
+    ),
     "except StepError": _wrong(_TRY + "except StepError:\n    pass"),
     "except tuple": _wrong(_TRY + "except RECOVERABLE:\n    pass"),
     "except star": _wrong(_TRY + "except* StepError:\n    pass"),

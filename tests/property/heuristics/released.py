@@ -6,8 +6,8 @@ A difference counts as listed only if the release is right once these parts are 
 _CORRECTED = (
     # The run stayed awake while it only waited, and so used up its attempts.
     ("829fb162 2734493c", (1, 2), ["function timeout"]),
-    # The replay got a semaphore whose timeout the code had acted on, and blocked.
-    ("829fb162 2734493c", (2,), ["late semaphore"]),
+    # The replay got a semaphore whose timeout the code had acted on. It blocked, or booked.
+    ("829fb162 2734493c", (2,), ["late semaphore", "late booking"]),
     # A replay went through the set of `asyncio.wait` in another order.
     ("829fb162", (1, 2), ["loop over done"]),
     # The timeout never fired, as the run was suspended.
