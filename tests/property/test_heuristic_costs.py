@@ -368,7 +368,8 @@ async def test_a_run_continues_with_renamed_tasks(edition, way):
         await ctx.receive("go")
 
     world, run = await start(app, checkout)
-    assert not (await shop.deploy(world, run)).blocked
+    await shop.deploy(world, run)
+    assert shop.charges[3]
     assert (await shop.deploy(world, run)).state == "completed"
     assert shop.charges == {1: 1, 2: 1, 3: 1}
 
@@ -424,6 +425,7 @@ async def test_the_task_of_wait_for_counts_as_its_parent(monkeypatch, edition, h
         await asyncio.sleep(9)
         monkeypatch.setattr(renamed_tasks, "_WAIT_FOR_HAS_TASK", has_task)
         status = await shop.deploy(world, run)
+        assert shop.charges[3]
     assert (status.state, shop.charges) == ("completed", dict.fromkeys(range(4), 1))
 
 
@@ -437,17 +439,16 @@ async def test_a_replay_does_not_undo_a_timeout_that_the_code_has_acted_on(app):
     @app.function
     async def trip(ctx: Context) -> None:
         async def book():
-            async with seats:
+            try:
+                await asyncio.wait_for(seats.acquire(), 1)
                 await ctx.step(effects.append, "booked")
-            done.set()
+            except TimeoutError:
+                is_late.set()
 
-        registry.append(done := asyncio.Event())
-        booking = asyncio.create_task(book())
-        try:
-            await asyncio.wait_for(done.wait(), 1)
-        except TimeoutError:
-            booking.cancel()
-            await ctx.options(name="tell").step(effects.append, "sold out")
+        registry.append(is_late := asyncio.Event())
+        _booking = asyncio.create_task(book())  # noqa: RUF006
+        await is_late.wait()
+        await ctx.step(effects.append, "sold out")
         await ctx.receive("end")
 
     _, run = await start(app, trip, seconds=0.1)
@@ -456,3 +457,4 @@ async def test_a_replay_does_not_undo_a_timeout_that_the_code_has_acted_on(app):
     await run.send("end")
     await asyncio.sleep(90)
     assert effects == ["sold out"]
+    assert "blocked" in [each.kind for each in (await run.details()).notes]

@@ -16,6 +16,8 @@ from tests.property.heuristics.released import corrected
 from tests.support.old_release import PINNED, PRESENT, ROOT, unpack
 
 RELEASES = PINNED["0.18.1.dev0"], PINNED["0.19.1.dev0"]
+UNSTORED = {"late semaphore", "late booking"}
+"""A timeout around a global semaphore is no step, so any replay that gets the semaphore blocks."""
 
 
 class Trial:
@@ -40,6 +42,8 @@ class Trial:
     def wrapped(self):
         turn, is_removed = divmod(self.program.seed % 6, 2)
         settings = ["plain", ("wrappers", "factory", "renamed")[turn]][:: -1 if is_removed else 1]
+        if "factory" in settings:  # A set of its tasks has no fixed order, as the manual says.
+            self.program = Program(self.program.seed, without=["loop over done"])
         self._deploy(" to ".join(settings), *[(execute, each) for each in settings])
 
     def python(self):
@@ -93,16 +97,19 @@ class Trial:
             return
         outcome = self._execute(*after, None, earlier)
         self._judge(name, outcome, may_block=may_block)
-        if outcome["state"] == "blocked" and outcome["effects"] != earlier["effects"]:
+        is_blocked = outcome["state"] == "blocked" and not self.program.kinds & UNSTORED
+        if is_blocked and outcome["effects"] != earlier["effects"]:
             self.breaches.append(f"{name}: blocked after an effect: {outcome['reason']}")
 
     def _judge(self, name, outcome, *, may_block):
-        self.counts[f"{name}: {outcome['state']}"] += 1
+        cause = ", with a timeout that is no step" * bool(self.program.kinds & UNSTORED)
+        self.counts[f"{name}{cause}: {outcome['state']}"] += 1
         if fault := _fault_of(self.program, outcome, may_block=may_block):
             self.breaches.append(f"{name}: {fault}")
 
 
 def _fault_of(program, outcome, *, may_block=False):
+    may_block |= bool(program.kinds & UNSTORED)
     effects, right = Counter(outcome["effects"]), Counter(program.effects)
     if outcome["errors"]:
         return f"the worker raised {outcome['errors']}"

@@ -86,7 +86,7 @@ class Branch:
         self.polls = 0
         """Its durable timeouts that have expired since it last used the context."""
         self.has_timeout = False
-        """Since its latest use of the context it was in one, which may have expired earlier."""
+        """It has set one since its latest stored step. That may have expired only earlier."""
         self.origin = _ROOT
         self._counts: dict[bytes, int] = {}
 
@@ -210,11 +210,10 @@ class BranchTree:
         """Those of the living branches, and whether each waits for something unknown."""
         return {each.path: self._is_foreign(each) for each in self.branches.values()}
 
-    def after_timeouts(self, new_ids: Iterable[bytes]) -> set[bytes]:
-        """The paths of branches whose tasks may want these steps only because a timeout that has
-        expired in an earlier execution has not in this one."""
-        paths = {each.path for each in self.branches.values() if each.has_timeout}
-        return {path for each in new_ids for path in filter(each.startswith, paths)}
+    def follows_timeout(self, new_ids: Iterable[bytes]) -> bool:
+        """Whether the code may want one of these steps only since a timeout has not expired."""
+        paths = tuple(each.path for each in self.branches.values() if each.has_timeout)
+        return any(each.startswith(paths) for each in new_ids)
 
     def awaited(self) -> dict[asyncio.Future[Any], Any]:
         """The future that each living task waits for, or None."""

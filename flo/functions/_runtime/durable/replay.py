@@ -333,7 +333,7 @@ class Replay:
             )
         branch.uses_context = True
         if self.tree.has_forked:
-            branch.polls, branch.has_timeout, self.expired = 0, bool(branch.timeouts), None
+            branch.polls, self.expired = 0, None
             for timeout in branch.timeouts:
                 timeout.note_work()
         return branch
@@ -654,7 +654,8 @@ class Replay:
             self.end(TaskOutcome(NextRunAction.RELEASE))
             self.journal.add(found)
             return True
-        paths |= dict.fromkeys(self.tree.after_timeouts(new_ids), False)
+        if self.tree.follows_timeout(new_ids):
+            paths = dict.fromkeys(paths, False)
         mismatch = self.matcher.repeated(found) if found else self.matcher.unasked(new_ids, paths)
         if mismatch is None:
             self.matcher.go_ahead()
@@ -963,7 +964,8 @@ class Replay:
         is_overdue, now_s = False, self._loop.time()
         if activity is BranchActivity.FOREIGN and (has_work or self._waiting):
             self._held_up_s = self._held_up_s or now_s
-            has_work &= not (self.tree.has_timers() and self.tree.after_timeouts(self._new_ids()))
+            if self.policy.blocks_mismatch and self.tree.has_timers():  # It would not go ahead.
+                has_work &= not self.tree.follows_timeout(self._new_ids())
             is_overdue = now_s - self._held_up_s >= (CATCH_UP_S if has_work else _CATCH_UP_IDLE_S)
         if (activity is BranchActivity.JOINED or is_overdue) and not self.running:
             self.block_if_behind()

@@ -102,7 +102,9 @@ def place_of(
     prefixed, encoded, number = _spelled(kind, name)
     branch, stored = replay.named_branch(), replay.journal.stored
     place = build(StepHeader, (branch.next_id(prefixed), encoded, number))
-    if stored and place.id not in stored and replay.matcher.renamed and not replay.tree.is_closed:
+    if place.id in stored:
+        branch.has_timeout = False
+    elif stored and replay.matcher.renamed and not replay.tree.is_closed:
         # The path is the seed of `ctx.random`.
         digest = None if branch.random else replay.matcher.digest_of(mark)
         replay.matcher.renamed.note(place.id, encoded, digest, branch.origin, replay.tree.shown)
