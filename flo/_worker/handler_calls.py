@@ -1,10 +1,11 @@
 """Calls a handler in the event loop or in a thread; see "Plain handlers" in DESIGN.md."""
 
 import asyncio
+import logging
 import re
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
-from functools import partial
+from functools import cache, partial
 from inspect import isasyncgen, isawaitable, iscoroutinefunction, isgenerator
 from traceback import clear_frames
 from typing import cast
@@ -20,6 +21,7 @@ from flo.worker_types import DeliveryContext, QueueContext
 _NEEDS_LOOP = re.compile("no (running|current) event loop|Non-thread-safe operation")
 _MAKE_FUTURES = {"create_task", "ensure_future", "gather", "get_running_loop", "wrap_future"}
 _AWAITABLE = re.compile(r"[\w.]*\b(Awaitable|Coroutine|Future|Task)\[")
+_CALLED_TWICE = "%s ran twice up to the point where it needs the event loop: use `async def`"
 
 current_caller: ContextVar["HandlerCaller | None"] = ContextVar("flo caller", default=None)
 
@@ -33,6 +35,7 @@ class HandlerCaller:
         self._handler = handler
         self._is_async = _is_async(handler)
         self._stop = stop
+        self._warn_once = cache(logging.getLogger("flo.worker").warning)
         self.pool = ThreadPool(threads)
         self.leftovers: dict[InFlightDelivery, asyncio.Future[None]] = {}
         """The ends of threads that have outlasted their time limit or lease."""
@@ -70,6 +73,7 @@ class HandlerCaller:
             context.__class__ = kind
             if "outbox" in vars(context):  # A second call would double its writes.
                 raise
+            self._warn_once(_CALLED_TWICE, getattr(self._handler, "__qualname__", "a handler"))
             try:
                 result = variables.run(self._handler, context)
             except RuntimeError as second:

@@ -208,6 +208,31 @@ async def test_a_handler_may_fall_back_from_a_task_to_a_new_loop(
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.parametrize("needs_loop", [True, False])
+async def test_second_calls_are_reported_once(flo_cluster, flo_namespace, caplog, needs_loop):
+    calls, done, together = [], [], threading.Barrier(2, timeout=WAIT_S)
+
+    async def work(ctx):
+        done.append(ctx.json())
+        if len(done) == 2:
+            worker.stop()
+
+    def handle(ctx):
+        calls.append(ctx.json())
+        if not running_loop():
+            together.wait()
+        return (in_task(work) if needs_loop else work)(ctx)
+
+    async with FloClient(flo_cluster.endpoints, namespace=flo_namespace) as client:
+        await client.queue.enqueue_batch("q", [1, 2])
+        worker = client.new_queue_worker(queue="q", handler=handle, concurrency=2)
+        await asyncio.wait_for(worker.run(), WAIT_S)
+    assert len(calls) == (4 if needs_loop else 2)
+    warnings = [each for each in caplog.messages if "handle ran twice" in each]
+    assert ["`async def`" in each for each in warnings] == [True] * needs_loop
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 async def test_using_the_client_in_a_new_loop_fails_only_that_message(
     flo_cluster, flo_namespace, caplog
 ):
