@@ -132,8 +132,8 @@ class DeliveryContext:
 
         Writes to other partitions arrive after the commit. One that its target rejects, such as
         `incr` of text, is dropped. If a limit, a freeze, an outage or a cluster below level 21
-        stops the commit, the message comes again without using an attempt. On a `CONSUME` queue it
-        cannot, so the writes take effect at most once.
+        stops the commit, the message comes again without using an attempt, unless it has only one.
+        On a `CONSUME` queue it cannot, so the writes take effect at most once.
         """
         from flo._delivery_outbox import outbox_of
 

@@ -15,7 +15,7 @@ from flo._rpc.connection import Connection
 from flo._rpc.contention import KeyContention
 from flo._rpc.deadlines import DeadlineTimer
 from flo._rpc.endpoints import Endpoint
-from flo._rpc.handler_scope import is_in_handler
+from flo._rpc.handler_scope import attempt_limit, is_in_handler
 from flo._rpc.held_leases import LeaseHolderRegistry
 from flo._rpc.loop_guard import EventLoopGuard, may_block
 from flo._rpc.merged_reads import MergedReads
@@ -417,20 +417,20 @@ class RpcCaller:
             call.may_have_run = call.may_have_run or reply.ran is not Ran.NO
             if failures.is_stale_route(reply):
                 self._router.refresh()
+        if waits := isinstance(reply, Refusal) and failures.is_waited_out(reply):
+            call.deadline = self._loop.time() + call.budget_s
         remaining_s = call.deadline - self._loop.time()
-        least_s = _TRY_MIN_S
-        if isinstance(reply, Refusal) and reply.reason is Reason.LEADER_UNKNOWN:
+        least_s, reason = _TRY_MIN_S, reply.reason if isinstance(reply, Refusal) else None
+        if reason is Reason.LEADER_UNKNOWN:
             # The node has already waited for a leader for most of the time, so its response is
             # final.
             least_s = max(least_s, (call.budget_s - call.wait_s) * _LEADER_WAIT_SHARE)
             # It may be cut off, and be the only node that this client is connected to.
             self._router.pool.connect_all()
-        elif (
-            isinstance(reply, Refusal) and reply.reason is Reason.WRITES_STOPPED and is_in_handler()
-        ):
+        elif reason is Reason.WRITES_STOPPED and is_in_handler() and attempt_limit.get() != 1:
             # Its worker must see the refusal, and not a timeout, which would cost an attempt.
             least_s = max(call.budget_s / 2, call.budget_s - _HANDLER_RETRY_S)
-        if call.attempts >= self._retry.max_attempts or remaining_s < least_s:
+        if not waits and (call.attempts >= self._retry.max_attempts or remaining_s < least_s):
             raise self._error(call, reply)
         pause_s = min(self._retry.pause_s(call.attempts), remaining_s / 2)
         self._reporter.report(
@@ -472,11 +472,12 @@ class RpcCaller:
         assert partition is not None, (
             "a write must be assigned to a partition before its session is opened"
         )
-        return await self._within(
-            call,
-            self.sessions.obtain(partition, call.deadline),
-            self._no_session_message,
-        )
+        opening = self.sessions.obtain(partition, call.deadline)
+        if attempt_limit.get() != 1 or not is_in_handler():
+            return await self._within(call, opening, self._no_session_message)
+        session = await opening  # It may wait out a failover, beyond the deadline.
+        call.deadline = self._loop.time() + call.budget_s
+        return session
 
     def _no_session_message(self) -> str:
         why = "" if self._router.pool.connected else f": {self._unreachable_message()}"

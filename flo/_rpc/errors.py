@@ -1,6 +1,7 @@
 """Converts refusals and lost connections to exceptions with helpful messages."""
 
 from flo._rpc.call import Call
+from flo._rpc.handler_scope import attempt_limit, is_in_handler
 from flo._rpc.transport import ChannelLost
 from flo.exceptions import (
     BadRequestError,
@@ -22,7 +23,7 @@ from flo.exceptions import (
     UnavailableError,
 )
 from flo.types import StatusCode
-from flo.wire.status import Ran, Reason, Refusal, Status
+from flo.wire.status import FROZEN_STATUS, Ran, Reason, Refusal, Status
 
 # More specific classes than those of the status.
 _ERROR_OF_REASON: dict[Reason, type[ServerError]] = {
@@ -66,7 +67,13 @@ _CHECK_FIRST = (
 
 def may_try_again(refusal: Refusal) -> bool:
     """Whether a retry, at this node or another, may succeed."""
-    return refusal.status in _TRY_AGAIN
+    return refusal.status in _TRY_AGAIN or is_waited_out(refusal)
+
+
+def is_waited_out(refusal: Refusal) -> bool:
+    """Whether a freeze or failover has stopped a handler that must not run a second time."""
+    is_frozen = refusal.reason is Reason.WRITES_STOPPED and refusal.status == FROZEN_STATUS
+    return (is_frozen or is_stale_route(refusal)) and attempt_limit.get() == 1 and is_in_handler()
 
 
 def is_stale_route(refusal: Refusal) -> bool:

@@ -16,10 +16,11 @@ class HandlerScope:
         self.is_open = True
         current_scope.set(self)
 
-    def open_in_caller(self) -> None:
+    def open_in_caller(self, attempts: int = 0) -> None:
         """For a loop, whose caller may be a handler, and remain one after the loop."""
         if not is_in_handler():
             self.open()
+            attempt_limit.set(attempts)
 
     def close(self) -> None:
         self.is_open = False
@@ -32,6 +33,8 @@ class HandlerScope:
 
 
 current_scope: ContextVar[HandlerScope | None] = ContextVar("flo handler", default=None)
+attempt_limit: ContextVar[int] = ContextVar("flo attempt limit", default=0)
+"""That of the handler, while its scope is open; 0 if it is unknown, or there is none."""
 
 
 def is_in_handler() -> bool:

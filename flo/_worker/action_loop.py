@@ -8,6 +8,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
+from flo._rpc.handler_scope import attempt_limit
 from flo._rpc.retry_loop import PAUSES, insist
 from flo._validation.checks import ms_of, number_of
 from flo._validation.payloads import payload_of
@@ -188,10 +189,11 @@ class _TaskAttempt:
         lease_ms = ms_of("timeout_ms", action.options.timeout_ms)
         renews = self._config.auto_touch and lease_ms
         touching = asyncio.create_task(self._keep_touching(lease_ms)) if renews else None
+        attempt_limit.set(max(action.options.max_retries, 1))
         try:
             result = await self._call(action.handler)
         except Exception as error:  # An error of the program fails the attempt.
-            if is_refusal(error):
+            if action.options.max_retries > 1 and is_refusal(error):
                 log_postponed(self, error)
                 return partial(self._postpone, error)
             _logger.error("%s failed", self, exc_info=error)

@@ -13,7 +13,7 @@ from flo._worker.handler import retry_delay_ms
 from flo._worker.leases import LEASE_MS, DeliveryLeases, Filed
 from flo._worker.ordering import OrderingGroups
 from flo._worker.postponing import is_refusal, may_commit_later, postponement
-from flo.exceptions import FloError, LeaseLostError, NonRetryableError, ValidationError
+from flo.exceptions import FloError, LeaseLostError, NonRetryableError, ServerError, ValidationError
 from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.worker_types import DeliveryContext
 
@@ -45,6 +45,8 @@ class DeliverySource(Protocol):
     """Whether what nobody begins can be given back."""
     has_keys: bool
     """Whether it is known to order by key, and so understands `free_keys`."""
+    attempts: int
+    """The limit of deliveries, as it was last read; 0 for none."""
 
     async def begin(self) -> None:
         """Makes it ready, again after each outage. Raises FloError."""
@@ -117,6 +119,8 @@ class InFlightDelivery:
 
     def is_postponed_by(self, error: Exception) -> bool:
         is_excused = error is self._commit_error or is_refusal(error)
+        if self.consumer.source.attempts == 1:  # Only a commit without a response is excused.
+            is_excused = error is self._commit_error and not isinstance(error, ServerError)
         return is_excused and not self.is_over and token_of(self.key) > 0
 
     async def commit(self, *, may_repeat: bool = False) -> None:

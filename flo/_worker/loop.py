@@ -8,6 +8,7 @@ from functools import partial
 from time import perf_counter
 from typing import NamedTuple
 
+from flo._rpc.handler_scope import attempt_limit
 from flo._rpc.held_leases import LeaseHolderRegistry
 from flo._rpc.observer import EventReporter
 from flo._rpc.retry_loop import PAUSES
@@ -238,6 +239,7 @@ class WorkerLoop:
             return self._misuse
         limit_s = self._measures.limit_s
         refused_acks.set([])
+        attempt_limit.set(delivery.consumer.source.attempts)
         try:
             _, error, is_late = await run_handler(partial(self._caller.call, delivery), limit_s)
             if (delivery.consumer.source.acknowledger.origin, delivery.key) in refused_acks.get():

@@ -4,7 +4,7 @@ import asyncio
 from collections import deque
 from collections.abc import Container, Sequence
 from itertools import groupby
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from flo._rpc.observer import ClientEvent, MessageHandled, RecordHandled
 from flo._worker.acks import DeliveryReport, Key
@@ -12,7 +12,9 @@ from flo._worker.inflight import FetchedDelivery
 from flo._worker.leases import LEASE_MS
 from flo.queue_types import Delivery, DequeueOptions
 from flo.stream_types import FIRST_ID, StreamGroupReadOptions, StreamID, StreamRecord
+from flo.wire.admin.export import unpack_rows
 from flo.wire.limits import QUEUE_COUNT_MAX
+from flo.wire.messages import export
 from flo.wire.messages.group import KEY_LANES_FROM
 from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.worker_types import QueueContext, QueueWorkerOptions, StreamContext, StreamWorkerOptions
@@ -21,7 +23,7 @@ if TYPE_CHECKING:
     from flo.client import FloClient
 
 RECOVER_INTERVAL_S = 30.0
-"""How often a worker looks for records that were delivered to it, or to a dead worker, and lost."""
+"""How often a worker reads the attempt limit, and looks for its or a dead worker's lost records."""
 
 
 class QueueSource:
@@ -29,6 +31,7 @@ class QueueSource:
 
     is_leased = True
     has_keys = False
+    attempts = 0
 
     def __init__(self, client: "FloClient", config: QueueWorkerOptions) -> None:
         self._client = client
@@ -39,10 +42,20 @@ class QueueSource:
     async def begin(self) -> None:
         info = await self._client.queue.info(self._config.queue)
         self.takes_ahead = info.delivery is not Delivery.CONSUME
+        # No queue request returns `max_attempts`, but the queue's row of an export does.
+        caller, (space, name) = self.acknowledger.caller(), self.acknowledger.where
+        kind, home = export.ExportRowKind.QUEUE.value, caller.partition_of(space, name)
+        read = export.ExportRead(home, 1 | export.KNOWS_ALL, space, name, (kind, space, name[:-1]))
+        rows = unpack_rows(cast(export.ExportPage, await caller.call(read, partition=home)).rows)
+        if rows and rows[0][: export.ROW_NAMES_END] == (kind, space, name):
+            self.attempts = cast(int, rows[0][export.QUEUE_ATTEMPTS_AT])
+        self._read_at_s = asyncio.get_running_loop().time()
 
     async def take(
         self, count: int, _in_flight: Container[Key], _free_keys: bool
     ) -> Sequence[FetchedDelivery]:
+        if asyncio.get_running_loop().time() - self._read_at_s > RECOVER_INTERVAL_S:
+            await self.begin()
         queue, namespace = self._config.queue, self._client.namespace
         options = DequeueOptions(block_ms=self._config.block_ms, visibility_ms=LEASE_MS)
         found = await self._client.queue._take(
@@ -70,6 +83,7 @@ class StreamSource:
     # The group's own timeout counts until the first renewal.
     is_leased = False
     takes_ahead = True
+    attempts = 0
 
     def __init__(self, client: "FloClient", config: StreamWorkerOptions, stream: str) -> None:
         self._client = client
@@ -95,6 +109,7 @@ class StreamSource:
     ) -> Sequence[FetchedDelivery]:
         now = asyncio.get_running_loop().time()
         if not self._recovered_at_s or now - self._recovered_at_s > RECOVER_INTERVAL_S:
+            self.attempts = (await self._client.stream.group_info(*self._place[:2])).max_deliver
             if self._config.redeliver_pending_on_reconnect:
                 self._missed = deque(await self._find_missed(in_flight))
             self._idle_from = FIRST_ID if self._config.claim_min_idle_ms else None

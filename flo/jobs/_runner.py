@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Self
 
-from flo._rpc.handler_scope import HandlerScope
+from flo._rpc.handler_scope import HandlerScope, attempt_limit
 from flo._util.annotations import signature_of
 from flo._util.cancellation import FAILURES, is_interruption
 from flo._util.default_executor import more_threads
@@ -271,7 +271,8 @@ class Runner:
             tasks.create_task(self._heartbeat(acquired, ended))
             failure = await self._attempt(record)
             ended.set()
-        if failure and is_refusal(failure) and isinstance(self._driver, RedisLayoutDriver):
+        may_postpone = record.max_attempts > 1 and is_refusal(failure)
+        if failure and may_postpone and isinstance(self._driver, RedisLayoutDriver):
             log_postponed(f"job {record.name} {record.id}", failure)
             await self._driver.postpone(acquired, now_ms(), DELAY_MS_MIN)
             await asyncio.sleep(SLOT_PAUSE_S)
@@ -298,6 +299,7 @@ class Runner:
         try:
             if (hook := self._hooks.on_job_started) is not None:
                 await call(partial(hook, record.id, record.name), self._threads)
+            attempt_limit.set(record.max_attempts)
             with HandlerScope():
                 await self._jobs[record.name]._run_stored(record, self._threads)
         except FAILURES as error:

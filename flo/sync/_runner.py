@@ -25,7 +25,7 @@ from typing import Any, Generic, TypeAlias, TypeVar, cast
 from weakref import WeakSet
 
 from flo._rpc.caller import timeout_s
-from flo._rpc.handler_scope import current_scope
+from flo._rpc.handler_scope import attempt_limit, current_scope
 from flo._rpc.loop_guard import may_block
 from flo._util import greenlets, uwsgi
 from flo._util.signals import watching
@@ -497,6 +497,7 @@ class Job(Generic[_T]):
         if error is None:
             if (scope := self.context.get(current_scope)) is not None:
                 current_scope.set(scope)  # A loop has opened it for its body.
+                attempt_limit.set(self.context.get(attempt_limit, 0))
             return self._result
         try:
             if isinstance(error, asyncio.CancelledError):

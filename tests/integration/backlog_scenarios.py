@@ -150,7 +150,7 @@ async def handlers_that_only_add(cluster):
                 refusals.append(error)
                 raise
 
-        work = await KINDS["queue"](client, add_for_ever)
+        work = await KINDS["queue"](client, add_for_ever, attempts=2)
         await fill_with(cluster, work.add)
         async with in_background(work.serve()):
             await until(lambda: len(refusals) > 40, "the credit is used up")

@@ -159,7 +159,7 @@ async def test_nothing_of_an_ordered_group_commits_before_a_stale_record(client)
 async def test_a_full_queue_costs_no_attempt(client, monkeypatch):
     monkeypatch.setattr(loop, "SLOT_PAUSE_S", 0)
     monkeypatch.setattr(postponing, "DELAY_MS_MIN", 1)
-    await client.queue.configure(Q, max_attempts=1)
+    await client.queue.configure(Q, max_attempts=2)
     await client.queue.enqueue("{t}full", 0)
     await client.queue.set_limits("{t}full", max_messages=1)
     runs = []
@@ -173,6 +173,24 @@ async def test_a_full_queue_costs_no_attempt(client, monkeypatch):
 
     await work_until(client, handle, 1)
     assert runs == [1, 1, 1]
+
+
+async def test_a_refused_commit_uses_the_only_attempt(client):
+    await client.queue.configure(Q, max_attempts=1)
+    await client.queue.enqueue("{t}full", 0)
+    await client.queue.set_limits("{t}full", max_messages=1)
+    runs = []
+
+    async def handle(ctx):
+        runs.append(ctx.attempt)
+        ctx.outbox.queue.enqueue("{t}full", 1)
+
+    async def has_ended():
+        return len(runs) > 1 or (await client.queue.info(Q)).dead == 1
+
+    async with running(client.new_queue_worker(queue=Q, handler=handle)):
+        await until(has_ended, True)
+    assert runs == [1]
 
 
 async def test_a_full_queue_takes_the_outbox_of_its_own_handlers(client):

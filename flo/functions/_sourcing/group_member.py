@@ -13,7 +13,7 @@ from flo._rpc.held_leases import CLOSE_S
 from flo._worker.acks import DeliveryReport, GroupAcknowledger, Key
 from flo._worker.consuming import PATIENCE_S
 from flo._worker.leases import DeliveryLeases
-from flo._worker.postponing import postponement
+from flo._worker.postponing import is_refusal, postponement
 from flo._worker.prefetch import DurationEstimator
 from flo.exceptions import FloError, NotFoundError
 from flo.functions._sourcing.group_reader import LOOK_S, GroupReader
@@ -96,11 +96,12 @@ class GroupMember:
     def release(self, keys: Iterable[object]) -> None:
         self._leases.release(keys)
 
-    async def give_back(self, *, has_failed: bool = False, is_refused: bool = False) -> None:
+    async def give_back(self, error: BaseException | None = None) -> None:
         """Leaves the group. What does not arrive soon comes again after the ack wait."""
-        if is_refused and self._current in self._unacked:
+        is_postponed = self._reader.group.max_deliver != 1 and is_refusal(error)
+        if is_postponed and self._current in self._unacked:
             self._leases.post(postponement(_key_of(self._unacked.pop(self._current))))
-        await asyncio.shield(self._begin_leaving(has_failed))
+        await asyncio.shield(self._begin_leaving(isinstance(error, Exception)))
 
     def abandon(self) -> None:
         """Nobody can read or answer any more, perhaps after an exception. For any thread."""
@@ -148,7 +149,7 @@ class GroupMember:
 
     def _pick_up(self, delivery: Delivery) -> None:
         self._current, self._began = (delivery.event_id, delivery.attempt), monotonic()
-        self._scope.open_in_caller()
+        self._scope.open_in_caller(self._reader.group.max_deliver)
         bare = delivery.record._replace(payload=b"")
         self._unacked[self._current] = delivery._replace(record=bare, data=None, fields={})
         if len(self._unacked) > _UNACKED_MAX:

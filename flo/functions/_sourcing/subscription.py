@@ -6,7 +6,6 @@ from functools import partial
 from types import TracebackType
 
 from flo._validation.checks import within
-from flo._worker.postponing import is_refusal
 from flo.argument_types import Duration
 from flo.exceptions import NotConnectedError, ValidationError
 from flo.functions._sourcing import groups
@@ -84,9 +83,7 @@ class Subscription:
         self._announcer.close()
         member, self._member = self._member, None
         if member is not None:
-            await member.give_back(
-                has_failed=isinstance(error, Exception), is_refused=is_refusal(error)
-            )
+            await member.give_back(error)
 
     def __del__(self) -> None:
         if self._member is not None:  # It was read without a block, and would renew for ever.

@@ -1,17 +1,31 @@
-"""Handlers write within a bounded credit, and a refusal costs their work no attempt."""
+"""Handlers write within a bounded credit, and a refusal costs no attempt except the only one."""
 
 import asyncio
 import gc
 import logging
+import threading
 import weakref
 from collections import Counter
+from contextlib import suppress
 from functools import partial
 from time import monotonic
 
 import pytest
 
-from flo import GroupMode, NonRetryableError, RateLimitedError, ServerError, sync
+from flo import (
+    App,
+    Context,
+    GroupMode,
+    NonRetryableError,
+    RateLimitedError,
+    RetryPolicy,
+    ServerError,
+    StepError,
+    UnavailableError,
+    sync,
+)
 from flo._rpc.handler_scope import HandlerScope
+from flo._rpc.observer import CallRetried
 from flo._worker.postponing import SLOT_PAUSE_S
 from tests.integration.kit import eventually
 from tests.integration.worker_kinds import KINDS, in_background
@@ -118,13 +132,13 @@ async def test_a_refused_handler_keeps_its_attempt_and_pauses(client, kind):
             await client.queue.enqueue("out", item)
         except RateLimitedError:
             refused_at.append(monotonic())
-            if len(refused_at) == (1 if kind == "queue" else 2):
+            if len(refused_at) == 2:
                 await client.queue.set_limits("out", max_messages=0)
             raise
         done.append(monotonic())
 
     await fill_queue(client)
-    work = await KINDS[kind](client, handle)
+    work = await KINDS[kind](client, handle, attempts=2)
     await work.add("1")
     async with in_background(work.serve()):
         await until(lambda: done, timeout_s=20)
@@ -145,13 +159,174 @@ async def test_a_handler_that_meets_a_freeze_keeps_its_attempt(one, client, kind
             calls.append(error)
             raise
 
-    work = await KINDS[kind](client, handle)
+    work = await KINDS[kind](client, handle, attempts=2)
     await work.add("1")
     async with in_background(work.serve()):
         await until(lambda: calls)
         await one.order("cluster", "unfreeze")
         await until(lambda: len(calls) == 2, timeout_s=20)
     assert await client.kv.get("1")
+
+
+@pytest.mark.nightly(after=3)
+@pytest.mark.parametrize("kind", KINDS)
+async def test_a_full_queue_uses_the_only_attempt(client, kind):
+    mails = []
+
+    async def handle(item):
+        mails.append(item)
+        await client.queue.enqueue("out", item)
+
+    async def has_ended():
+        return len(mails) > 1 or await work.dead()
+
+    await fill_queue(client)
+    work = await KINDS[kind](client, handle)
+    await work.add("1")
+    async with in_background(work.serve()):
+        await eventually("the work has failed", has_ended)
+    assert mails == ["1"]
+
+
+@pytest.mark.nightly
+async def test_a_running_worker_learns_of_a_new_limit(client, monkeypatch):
+    monkeypatch.setattr("flo._worker.sources.RECOVER_INTERVAL_S", 0)
+    seen = []
+
+    async def handle(item):
+        seen.append(item)
+        if item == "refused":
+            await client.queue.enqueue("out", item)
+
+    async def has_ended():
+        return seen.count("refused") > 1 or await work.dead()
+
+    await fill_queue(client)
+    work = await KINDS["queue"](client, handle, attempts=2)
+    async with in_background(work.serve()):
+        for item in "ab":
+            await work.add(item)
+            await until(lambda item=item: item in seen)
+            await client.queue.configure("work", max_attempts=1)
+        await work.add("refused")
+        await eventually("the work has failed", has_ended)
+    assert seen == ["a", "b", "refused"]
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(("of_function", "of_step"), [(1, 2), (2, 1)])
+async def test_a_step_is_postponed_by_its_own_limit(client, of_function, of_step):
+    app, mails = App(edition=2), []
+
+    async def send() -> None:
+        mails.append("mail")
+        try:
+            await client.queue.enqueue("out", b"")
+        finally:
+            await client.queue.set_limits("out", max_messages=0)
+
+    @app.function(attempts=of_function)
+    async def order(ctx: Context) -> None:
+        with suppress(StepError):
+            await ctx.options(attempts=of_step).step(send)
+
+    await fill_queue(client)
+    async with in_background(client.new_worker(app).start()):
+        await (await client.start(order)).result(timeout=20)
+    assert len(mails) == of_step
+
+
+class Retries(list):
+    """An observer that keeps the messages of the responses after which a call was repeated."""
+
+    def __call__(self, event):
+        if isinstance(event, CallRetried):
+            self.append(event.cause)
+
+    async def outlast(self, seconds, unless):
+        """Returns once calls have been repeated for so long."""
+        await until(lambda: self or unless())
+        await asyncio.sleep(seconds)
+        count = len(self)
+        await until(lambda: len(self) > count or unless())
+
+
+@pytest.mark.nightly(after=1)
+@pytest.mark.parametrize("kind", KINDS)
+async def test_the_only_attempt_waits_out_a_freeze(one, client, kind):
+    mails, results, retries = [], [], Retries()
+
+    async def handle(item):
+        mails.append(item)
+        await one.order("cluster", "freeze")
+        results.extend(await asyncio.gather(other.kv.incr("n"), return_exceptions=True))
+
+    work = await KINDS[kind](client, handle)
+    await work.add("1")
+    quick = {"timeout_ms": 500, "retry": RetryPolicy(max_attempts=1, max_backoff_ms=50)}
+    async with one.client(observer=retries, **quick) as other, in_background(work.serve()):
+        await retries.outlast(0.5, lambda: results)
+        with pytest.raises(UnavailableError, match="frozen"):
+            await other.kv.incr("n")
+        await one.order("cluster", "unfreeze")
+        await until(lambda: results)
+    assert (mails, await client.kv.counter("n")) == (["1"], 1)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("way", ["outbox", "ack", "blocking"])
+async def test_a_commit_or_blocking_call_waits_out_a_freeze(one, way):
+    mails, retries, has_begun, is_frozen = [], Retries(), threading.Event(), threading.Event()
+
+    def handle(ctx):
+        mails.append(ctx.text())
+        for _ in range(20):  # Later calls have a socket of their own.
+            blocking.kv.put("k", b"")
+        has_begun.set()
+        assert is_frozen.wait(20)
+        (blocking if way == "blocking" else ctx.outbox).kv.incr("n")
+        if way == "ack":
+            ctx.ack()
+
+    await one.start(1)
+    blocking = sync.FloClient(one.endpoints, observer=retries)
+    await asyncio.to_thread(blocking.connect)
+    async with one.client(observer=retries) as client:
+        work = await KINDS["queue"](client, None)
+        await work.add("1")
+        async with in_background(client.new_queue_worker(queue="work", handler=handle).start()):
+            await until(has_begun.is_set)
+            await one.order("cluster", "freeze")
+            is_frozen.set()
+            await until(lambda: any("frozen" in each for each in retries), timeout_s=20)
+            await one.order("cluster", "unfreeze")
+            await eventually("the write has arrived", partial(client.kv.counter, "n"))
+    await asyncio.to_thread(blocking.close)
+    assert mails == ["1"]
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("has_session", [True, False])
+async def test_the_only_attempt_waits_out_a_failover(three, has_session):
+    mails, results, retries = [], [], Retries()
+
+    async def handle(item):
+        mails.append(item)
+        if has_session:
+            await other.kv.put("n", b"")
+            await other.kv.delete("n")
+        await three.stop(2, 3)
+        await until(lambda: not three.leads(1))
+        results.extend(await asyncio.gather(other.kv.incr("n"), return_exceptions=True))
+
+    async with three.client() as client, three.client(timeout_ms=1500, observer=retries) as other:
+        work = await KINDS["job"](client, handle)
+        await work.add("1")
+        async with in_background(work.serve()):
+            await until(lambda: results or sum("no leader" in each for each in retries) > 2)
+            await three.start(2, 3)
+            await until(lambda: results)
+        assert (mails, await client.kv.counter("n")) == (["1"], 1), results
 
 
 @pytest.mark.nightly
@@ -164,7 +339,7 @@ async def test_a_refused_backlog_is_read_slowly_and_blocks_nothing(client, kind)
         await client.queue.enqueue("out", item)
 
     await fill_queue(client)
-    work = await KINDS[kind](client, handle)
+    work = await KINDS[kind](client, handle, attempts=2)
     for item in range(40):
         await work.add(str(item))
     began = monotonic()
@@ -188,7 +363,7 @@ async def test_a_postponed_record_keeps_its_place(client):
         done.append(item)
 
     await fill_queue(client)
-    work = await KINDS["stream"](client, handle, mode=GroupMode.EXCLUSIVE)
+    work = await KINDS["stream"](client, handle, attempts=2, mode=GroupMode.EXCLUSIVE)
     for item in "abcde":
         await work.add(item)
     async with in_background(work.serve()):
@@ -213,7 +388,8 @@ async def test_the_faults_of_a_handler_still_count(client):
         return await work.dead() == 4
 
     await fill_queue(client)
-    work = await KINDS["queue"](client, handle)
+    work = await KINDS["queue"](client, handle, attempts=2)
+    await client.queue.configure("work", backoff="1ms")
     for item in ("own", "never fits", "group", "given up"):
         await work.add(item)
     async with in_background(work.serve()):

@@ -1,7 +1,9 @@
 """A queue that is a list in a test: it hands out tokens, and takes the outcomes."""
 
+from flo.wire.admin.export import pack_rows
 from flo.wire.messages import core as base
 from flo.wire.messages import queue as wire
+from flo.wire.messages.export import ExportPage, ExportRead
 from flo.wire.messages.outcomes import DeliveryOutcome, SettleResult
 from flo.wire.messages.queue import QueueMessage, QueueMessages
 from tests.unit.client.fake_node import Action, Park
@@ -28,6 +30,7 @@ class FakeQueue:
         """What happens to the next requests for messages instead."""
         kinds = (wire.QueueStats, wire.QueueDequeue, wire.QueueSettle)
         there.answers |= dict.fromkeys(kinds, self._answer)
+        there.answers[ExportRead] = ExportPage(pack_rows([]), None)
 
     def put(self, *sequences: int) -> None:
         self.ready += sequences

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from flo import FloClient, StreamContext, StreamID, StreamRecordHandler, StreamWorker
+from flo import FloClient, GroupMode, StreamContext, StreamID, StreamRecordHandler, StreamWorker
 from flo.wire.messages import core as base
 from flo.wire.messages import group as wire
 from flo.wire.messages.outcomes import DeliveryOutcome, SettleResult
@@ -21,6 +21,7 @@ OPTIONS = {"stream": "events", "group": "billing", "consumer": "me"}
 KINDS = (
     wire.GroupAck,
     wire.GroupClaim,
+    wire.GroupInfo,
     wire.GroupJoin,
     wire.GroupLeave,
     wire.GroupNack,
@@ -68,6 +69,9 @@ class Group:
 
     def answer(self, body: base.Body) -> Action:
         match body:
+            case wire.GroupInfo():
+                settings = wire.GroupSettings(30_000, 10)
+                return wire.GroupInfoResult(GroupMode.SHARED, settings, StreamId(0, 0), 0, 0, ())
             case wire.GroupJoin():
                 self.members.add(body.consumer)
             case wire.GroupLeave():
