@@ -9,6 +9,7 @@ from time import perf_counter
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from zlib import crc32
 
+from flo._rpc.handler_scope import attempt_limit
 from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
 from flo._worker.handler import retry_delay_ms
@@ -232,6 +233,7 @@ async def _try(
     source, is_done = OutputSource(place.id, name), False
     fields = (name, tries, rules.attempts, rules.key or place.id, results, source)
     running.set(outer and build(RunningAttempt, (outer.scope, *fields)))
+    attempt_limit.set(rules.attempts)
     observation = outer and outer.scope.observation and outer.scope.observation.of_step()
     try:
         begun = replay.host.run_step(name, work)
@@ -250,6 +252,7 @@ async def _try(
         source.close(is_done=is_done)
         current.set(branch)
         running.set(outer)
+        attempt_limit.set(outer.attempts if outer else 0)
         replay.tree.loose.add(branch)
         replay.running -= 1
         replay.host.stalls.end_step(took_ms := round((perf_counter() - began_s) * 1000))
@@ -263,7 +266,7 @@ async def _try(
             return refusals.without_result(replay, place, error)
         return replay.finish(build(NewStep, (*place, _DONE, output, took_ms, b"", False)))
     try:
-        if is_refusal(failure):
+        if rules.attempts != 1 and is_refusal(failure):
             log_postponed(f"run {format_id(replay.task.run)}: step {name!r}", failure)
             replay.journal.postponement = note_of(failure)
             await replay.wait_for_next_task(place.id)

@@ -8,6 +8,7 @@ from functools import partial
 from time import monotonic
 from typing import Any, TypeVar, cast
 
+from flo._rpc.handler_scope import attempt_limit
 from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
 from flo._worker.handler import retry_delay_ms
@@ -289,6 +290,7 @@ class FunctionRunAttempt:
         if not self.task.size_class:
             has_standard_limits.set(True)
         self._scope.handler.open()
+        attempt_limit.set(attempts)
         fields = (self._scope, None, self.task.failures + 1, attempts, b"", None, self._output)
         running.set(build(RunningAttempt, fields))
 
@@ -421,7 +423,7 @@ class FunctionRunAttempt:
                 self._replay.check_open()
             elif is_interruption(error):
                 raise
-            if is_refusal(error):
+            if is_refusal(error) and (arguments is None or function._settings.attempts != 1):
                 log_postponed(self, error)
                 self._journal.postponement = note_of(error)
                 return _RELEASED
