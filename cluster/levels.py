@@ -88,6 +88,7 @@ _CHANGES_OF_21 = [
 ]
 
 _CHANGES_OF_22 = [
+    "the lease of a run outlasts a freeze",
     "each term has a random id, which states keep, and replicas compare their histories by them",
 ]
 
@@ -373,6 +374,9 @@ OVERDUE_SLEEPS: Final = 21
 
 UNREAD_INPUT: Final = 21
 """From this level on a run hands on or notes what it has not read, and a message can start it."""
+
+FROZEN_LEASES: Final = 22
+"""From this level on the lease of a run outlasts a freeze, which refuses its renewals."""
 
 TERM_IDS: Final = 22
 """From this level on each term has a random id, and a state has those of its history."""

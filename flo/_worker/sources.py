@@ -3,6 +3,7 @@
 import asyncio
 from collections import deque
 from collections.abc import Container, Sequence
+from contextlib import suppress
 from itertools import groupby
 from typing import TYPE_CHECKING, cast
 
@@ -10,6 +11,7 @@ from flo._rpc.observer import ClientEvent, MessageHandled, RecordHandled
 from flo._worker.acks import DeliveryReport, Key
 from flo._worker.inflight import FetchedDelivery
 from flo._worker.leases import LEASE_MS
+from flo.exceptions import BadRequestError, UnauthorizedError
 from flo.queue_types import Delivery, DequeueOptions
 from flo.stream_types import FIRST_ID, StreamGroupReadOptions, StreamID, StreamRecord
 from flo.wire.admin.export import unpack_rows
@@ -46,9 +48,14 @@ class QueueSource:
         caller, (space, name) = self.acknowledger.caller(), self.acknowledger.where
         kind, home = export.ExportRowKind.QUEUE.value, caller.partition_of(space, name)
         read = export.ExportRead(home, 1 | export.KNOWS_ALL, space, name, (kind, space, name[:-1]))
-        rows = unpack_rows(cast(export.ExportPage, await caller.call(read, partition=home)).rows)
-        if rows and rows[0][: export.ROW_NAMES_END] == (kind, space, name):
-            self.attempts = cast(int, rows[0][export.QUEUE_ATTEMPTS_AT])
+        with suppress(BadRequestError, UnauthorizedError):  # Then refusals postpone the work.
+            page = cast(export.ExportPage, await caller.call(read, partition=home))
+            if (rows := unpack_rows(page.rows)) and rows[0][: export.ROW_NAMES_END] == (
+                kind,
+                space,
+                name,
+            ):
+                self.attempts = cast(int, rows[0][export.QUEUE_ATTEMPTS_AT])
         self._read_at_s = asyncio.get_running_loop().time()
 
     async def take(

@@ -50,7 +50,7 @@ class LimitRun(Run):
 
 
 @pytest.mark.nightly(after=1)
-@pytest.mark.parametrize("seed", [0, 2, 4])
+@pytest.mark.parametrize("seed", [0, 2, 6])
 def test_sums_stay_exact_and_a_refused_write_is_not_applied(seed):
     met = Counter()
     for load in ({}, {"has_runs": True}, {"has_redis": True}):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import EXCUSED_LEASES
+from cluster.levels import EXCUSED_LEASES, FROZEN_LEASES
 from cluster.primitives.runs import (
     flow_control,
     options,
@@ -19,7 +19,16 @@ from cluster.primitives.runs.announcing import announce_removal
 from cluster.primitives.runs.ending import answer_callers, count_failure, finish
 from cluster.primitives.runs.functions import function_key
 from cluster.primitives.runs.layouts import FORGET
-from cluster.primitives.runs.moves import CHANGED, enlist, fence, function_of, move, save, withdraw
+from cluster.primitives.runs.moves import (
+    CHANGED,
+    enlist,
+    fence,
+    function_of,
+    lease,
+    move,
+    save,
+    withdraw,
+)
 from cluster.primitives.runs.record import (
     DELAYED,
     HELD,
@@ -104,7 +113,10 @@ def _look_at_task(context: Context, run: Run) -> None:
         is_over and not pushed.may_be_stranded(context, run)
     )
     if run.late:
-        if is_due:
+        is_kept = run.late == LATE_LEASE and context.level >= FROZEN_LEASES
+        if is_due and is_kept and context.freeze.excuses(context.level, run.due_ms - run.lease_ms):
+            lease(context, run, run.lease_ms)
+        elif is_due:
             _take_back(context, run)
     elif is_due or is_over or is_overtime:
         run.late = LATE_WORK if is_overtime else LATE_LEASE
@@ -145,9 +157,9 @@ def _excuse(context: Context, run: Run) -> bool:
     """Whether the lost task costs no attempt. A run of the engine becomes a suspect instead, so
     the next crash shows whether it is to blame."""
     is_lost = run.late == LATE_LEASE
-    if context.freeze.excuses(
-        context.level, run.due_ms - run.lease_ms if is_lost else run.taken_ms
-    ):
+    # After a freeze the lease was renewed once more, and each of its steps may have been late.
+    leased_ms = run.lease_ms * (3 if context.level >= FROZEN_LEASES else 1)
+    if context.freeze.excuses(context.level, run.due_ms - leased_ms if is_lost else run.taken_ms):
         return True
     if is_lost and run.by_engine and not run.suspect and context.level >= EXCUSED_LEASES:
         run.suspect = True

@@ -10,10 +10,13 @@ from pathlib import Path
 import pytest
 
 from cluster.assembly.data import OpenNodeStorage
+from cluster.control.directory_files import IDENTITY_FILE
 from cluster.control.document import MembershipDocument
 from cluster.levels import LEVELS, MEMBERS
 from cluster.membership.registry import MembershipEdit
 from cluster.repair.rollback_files import record_rollback
+from cluster.storage.sealed_files import read_sealed, write_sealed
+from flo._util.system import sync_file
 from tests.integration.kit import eventually
 from tests.integration.monitor.watched import Watched
 from tests.integration.nodes_here import check_written, write
@@ -274,3 +277,24 @@ async def test_rolled_back(three: Watched) -> None:
     record_rollback(three.data_dir(1), 0, "partition 0 continues")
     async with three.finding("rolled_back", "rolled-back.txt on node 1"):
         (three.data_dir(1) / "rolled-back.txt").unlink()
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("frequent_disk_checks")
+async def test_writes_set_aside(three: Watched) -> None:
+    (three.data_dir(1) / "diverged-1").mkdir()
+    async with three.finding("writes_set_aside", "diverged-1"):
+        (three.data_dir(1) / "diverged-1").rmdir()
+
+
+@pytest.mark.nightly
+async def test_other_cluster(three: Watched) -> None:
+    directory = three.running[3]._data.directory
+    await until(lambda: all(each._identity._confirmed for each in three.running.values()))
+    identity = directory.identity
+    three.running[3]._handler.identities.learn("a" * 32)
+    async with three.finding("other_cluster", "a" * 32):
+        await three.stop(3)
+        file = three.data_dir(3) / IDENTITY_FILE
+        write_sealed(file, read_sealed(file) | {"identity": identity}, sync_file)
+        await three.start(3)

@@ -68,6 +68,26 @@ def test_a_freeze_costs_no_attempt_and_a_later_crash_does(runs, has_level, expir
     runs.audit()
 
 
+@pytest.mark.parametrize("is_alive", [True, False])
+def test_the_lease_of_a_run_outlasts_a_freeze(is_alive):
+    runs = Runs()
+    runs.define(attempts=1, lease_ms=30_000)
+    run = runs.start()
+    (task,) = runs.take()
+    runs.ask(ClusterFreeze(True, 1))
+    for _ in range(5):
+        lose_leases(runs)
+    runs.ask(ClusterFreeze(False, 2))
+    runs.advance(23)
+    assert not runs.take()
+    if not is_alive:
+        lose_leases(runs)
+        (task,) = runs.take()
+    runs.report(task, NextRunAction.COMPLETE)
+    assert runs.state(run) == RunState.COMPLETED
+    runs.audit()
+
+
 def test_only_a_run_that_crashes_the_engine_again_loses_an_attempt(runs, has_level):
     def take(which):
         return [each.task for each in runs.ask(EngineTaskPoll(ENGINE, 1, b"w", 1, which)).tasks]
