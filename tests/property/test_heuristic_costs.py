@@ -161,6 +161,19 @@ async def test_a_run_without_a_durable_wait_still_times_out(app):
     assert "longer than its timeout" in (await world.end_of(run)).error
 
 
+@simulated
+async def test_a_replay_that_is_late_at_the_timeout_uses_no_attempt(app):
+    seconds = [0, 60, 0]
+
+    @app.function(timeout=4, attempts=1)
+    async def order(ctx: Context) -> None:
+        await asyncio.sleep(seconds.pop())
+        await ctx.sleep(1)
+
+    await result(*await start(app, order))
+    assert not seconds
+
+
 # --- messages of the wrong type ---
 
 

@@ -627,7 +627,9 @@ class Replay:
         self.wake()
 
     def leave_if_awake(self) -> bool:
-        """At the function's timeout. Returns true if the task now ends without a failure."""
+        """At the function's timeout. Returns true if the driver now suspends the run."""
+        if self.matcher.is_behind and not self.running and any(self.tree.paths().values()):
+            self.block_if_behind(is_late=True)  # An earlier task has come further in its time.
         self._is_overdue = self._awake_s is not None and self.open_waits > 0 and self._has_room
         self.wake()
         return self._is_overdue
@@ -644,7 +646,7 @@ class Replay:
         parked = (it.new_id for it in self._beginning + self._readers if not it.future.done())
         return [*parked, *self.journal.unsent_ids]
 
-    def block_if_behind(self, *, has_ended: bool = False) -> bool:
+    def block_if_behind(self, *, has_ended: bool = False, is_late: bool = False) -> bool:
         """For code that has come to rest, or to its end. Returns whether it has ended the task."""
         new_ids, paths = self._new_ids(), self.tree.paths() | ({b"": False} if has_ended else {})
         found = None
@@ -654,7 +656,7 @@ class Replay:
             self.end(TaskOutcome(NextRunAction.RELEASE))
             self.journal.add(found)
             return True
-        if self.tree.follows_timeout(new_ids):
+        if is_late or self.tree.follows_timeout(new_ids):
             paths = dict.fromkeys(paths, False)
         mismatch = self.matcher.repeated(found) if found else self.matcher.unasked(new_ids, paths)
         if mismatch is None:
