@@ -90,6 +90,7 @@ _CHANGES_OF_21 = [
 _CHANGES_OF_22 = [
     "the lease of a run outlasts a freeze",
     "each term has a random id, which states keep, and replicas compare their histories by them",
+    "a run can get its messages one at a time, in their order across names",
 ]
 
 LEVELS: tuple[Level, ...] = (
@@ -380,6 +381,9 @@ FROZEN_LEASES: Final = 22
 
 TERM_IDS: Final = 22
 """From this level on each term has a random id, and a state has those of its history."""
+
+MESSAGE_ORDER: Final = 22
+"""From this level on a run can get its messages one at a time, in their order across names."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

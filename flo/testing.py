@@ -293,7 +293,7 @@ def _first_run(
         message = message_of(in_memory, start.run, name, data)
         keyed = {(message.name, encode_key(message.namespace, each)) for each in key}
         if not keyed & seen:
-            main.messages[message.name].append(message.data)
+            main.messages.append((message.name, message.data))
         seen |= keyed
     return main
 

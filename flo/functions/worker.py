@@ -13,7 +13,7 @@ from flo.functions._sourcing.projections import ProjectionRepository
 from flo.functions._store.arguments import labels_of, name_of
 from flo.functions._store.gateway import Gateway
 from flo.functions.app import App
-from flo.wire.run_terms import READS_LARGE, WORKER_LABELS_MAX
+from flo.wire.run_terms import ORDERS_MESSAGES, READS_LARGE, WORKER_LABELS_MAX
 
 if TYPE_CHECKING:
     from flo.functions._runtime.worker.monitor import TaskMonitor
@@ -115,5 +115,5 @@ class FunctionWorker(BaseWorker):
 
         host = WorkerRuntime(self._gateway, self._id, self._concurrency)
         host.state = self._state
-        labels = (*self._labels, READS_LARGE)[:WORKER_LABELS_MAX]
+        labels = (*self._labels, READS_LARGE, ORDERS_MESSAGES)[:WORKER_LABELS_MAX]
         return WorkerLoop(host, self._app, labels, self._metadata, self._monitor)

@@ -112,11 +112,11 @@ class Partition(Bench):
                 replica = Replica(store, new_machine())
         assert replica.digest() == self.replica.digest(), "replicas differ"
 
-    def imported(self):
-        """A new partition with an export of this one."""
-        copy, place, number = Partition(now_ms=self.now_ms), b"", 0
+    def imported(self, copy=None, room=1 << 20):
+        """A new partition, or `copy`, with an export of this one."""
+        copy, place, number = copy or Partition(now_ms=self.now_ms), b"", 0
         while place is not None:
-            _, page, place = self._query(export_runs, (b"", b"", place, 1 << 20, 0, 1))
+            _, page, place = self._query(export_runs, (b"", b"", place, room, 0, 1))
             parts = []
             for row in unpack_rows(page):
                 number = 0 if row[0] in _HEADS else number + 1

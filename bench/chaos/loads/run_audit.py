@@ -113,9 +113,11 @@ def _audit_run(txn: ReadTransaction, run: Run) -> None:
     assert run.waits == len(waits) == run.steps - run.order
     assert set(found(rows.WAIT)) == {rows.wait_place(each.ended_ms, each.number) for each in waits}
     assert set(found(rows.RECEIVER)) == {step.receiver_place() for step in receivers}
-    assert not {name for name, _ in messages} & {step.name for step in receivers}
+    if {name for name, _ in messages} & {step.name for step in receivers}:
+        assert run.is_ordered
+        assert run.state != WAITING
     first_ms = min((step.ended_ms for step in waits if step.ended_ms), default=0)
-    if run.wake_ms != first_ms:
+    if run.wake_ms != first_ms and not (run.is_ordered and run.messages):
         assert steps.first_wait(txn, run).kind in (StepKind.EVENT, StepKind.SLEEP)
         assert first_ms < run.wake_ms <= first_ms + wait_timeouts.PATIENCE_MS
     assert (run.messages, run.callers) == (len(messages), len(found(rows.CALLER)))

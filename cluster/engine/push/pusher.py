@@ -20,7 +20,7 @@ from flo.functions._store.push import WORKER
 from flo.wire.messages.run import LeasedTasks, RunTaskPoll, ServedFunction, Task
 from flo.wire.messages.run_pushes import TAKER
 from flo.wire.routing import partition_of_slot
-from flo.wire.run_terms import READS_LARGE, TAKE_MAX
+from flo.wire.run_terms import ORDERS_MESSAGES, READS_LARGE, TAKE_MAX
 
 if TYPE_CHECKING:
     from cluster.engine.push.call import EndpointCall
@@ -133,11 +133,12 @@ class PushDispatcher:
         """Sends takes for the functions that have capacity and none in progress."""
         self._is_planned = False
         self._unasked = set(filter(self._is_current, self._unasked))
-        groups: dict[tuple[bytes, bool, int], list[_PushTarget]] = {}
+        groups: dict[tuple[bytes, tuple[bool, bool], int], list[_PushTarget]] = {}
         for target in list(filter(self._room, self._unasked)):
             self._unasked.remove(target)
             while target.unasked:
-                group = target.name[0], target.endpoint.reads_large, target.unasked.pop()
+                knows = target.endpoint.reads_large, target.endpoint.orders_messages
+                group = target.name[0], knows, target.unasked.pop()
                 groups.setdefault(group, []).append(target)
         for (_, _, partition), targets in groups.items():
             for at in range(0, len(targets), TAKE_MAX):
@@ -156,7 +157,8 @@ class PushDispatcher:
         worker = b"%b%b%d" % (self._worker, TAKER, next(self._numbers))
         wait_ms = 1 + int(1000 * (_WAIT_S - self._loop.time() % _WAIT_S))
         limit = max(1, min(map(self._room, targets)))
-        labels = (READS_LARGE,) if targets[0].endpoint.reads_large else ()
+        known = (READS_LARGE, ORDERS_MESSAGES)[: 1 + targets[0].endpoint.orders_messages]
+        labels = known if targets[0].endpoint.reads_large else ()
         body = RunTaskPoll(gateway.namespace, partition, served, worker, limit, labels, 0, wait_ms)
         try:
             found: LeasedTasks = await gateway.ask(body, partition, wait_ms)

@@ -86,7 +86,7 @@ def _forget(context: Context, run: Run) -> None:
     if run.size_class == LARGE:
         places += [rows.INPUT, *[at for at, _ in rows.scan(context.txn, run, rows.UNSUCCESSFUL)]]
         run.size_class, run.large_from = RAISED, 0
-    for place in (*places, rows.MEMO, rows.END):
+    for place in (*places, rows.MEMO, rows.END, *([rows.DELIVERY] if run.is_ordered else [])):
         context.yield_points.step()
         rows.delete(context.txn, run, place)
     context.posts.room -= steps.STEP_COST * len(places)

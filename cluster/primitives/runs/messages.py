@@ -40,6 +40,8 @@ def send(context: Context, command: Fields, *, is_posted: bool = False) -> Resul
     if run.has_ended:
         return refusals.not_now(run, b"it receives no more messages")
     receiver = steps.find_receiver(context.txn, run, name)
+    if run.is_ordered and rows.first(context.txn, run, rows.named(rows.MESSAGE, name)):
+        receiver = None
     error = refusals.excess(run, len(data), messages=1 if receiver is None else 0)
     may_fill = receiver is None and run.size_class and context.level >= UNREAD_INPUT
     if may_fill and not error and refusals.excess(run, len(data) + RUN_BYTES_MAX):
@@ -50,12 +52,12 @@ def send(context: Context, command: Fields, *, is_posted: bool = False) -> Resul
         return refusals.out_of_range(error)
     if run.by_engine:
         note(context, run, b"signal_received", name)
-    if receiver is None:
-        steps.keep_message(context, run, name, data)
-    else:
-        receiver.set_output(run, data)
-        steps.end_wait(context, run, receiver, steps.DONE)
+    if steps.hand_over(context, run, name, data):
         steps.wake(context, run)
+    else:
+        steps.keep_message(context, run, name, data)
+        if receiver is not None:
+            steps.offer(context, run)
     save(context, run)
     return 0, run.state
 

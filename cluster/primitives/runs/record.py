@@ -58,6 +58,7 @@ PAID: Final = 4
 """That take has happened. If the run is given back, the next one counts again."""
 
 _RUNS: Final = Table.RUNS
+_FLAGS: Final = [(False, False), (False, True), (True, False), (True, True)]
 _BLANK: Final[tuple[Any, ...]] = (*[b""] * 5, *[False] * 3, *[0] * 28)
 
 # The stored row. It may end before `by_engine` or a later field; see `Run.row`.
@@ -137,6 +138,7 @@ class Run:
         "gate",
         "holder",
         "id",
+        "is_ordered",
         "is_unsettled",
         "key",
         "lane",
@@ -193,8 +195,9 @@ class Run:
         self.holder: bytes = row[_HOLDER_AT]
         self.paused: bool = row[_PAUSED_AT]
         self.suspect: bool = row[_SUSPECT_AT]
-        self.only_called: bool = row[_ONLY_CALLED_AT]
-        """Nobody but its callers has started it, so it ends when the last one leaves."""
+        self.is_ordered, self.only_called = _FLAGS[row[_ONLY_CALLED_AT]]
+        """It gets its messages one at a time; and nobody but its callers has started it, so it ends
+        when the last one leaves. They share a field, so that the row does not grow."""
         self.state: int = row[_STATE_AT]
         self.change: int = row[_CHANGE_AT]
         self.priority: int = row[_PRIORITY_AT]
@@ -267,7 +270,7 @@ class Run:
             self.holder,
             self.paused,
             self.suspect,
-            self.only_called,
+            2 + self.only_called if self.is_ordered else self.only_called,
             self.state,
             self.change,
             self.priority,

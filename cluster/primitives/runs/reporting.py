@@ -93,8 +93,8 @@ def report(context: Context, command: Fields) -> Result:
         return refusals.stale(run)
     if run.by_engine and (refusal := _refuse_large_value(command)) is not None:
         return refusal
-    abandoned: tuple[int, ...] = command[layouts.REPORT_ABANDONED_AT]
-    if abandoned:
+    has_seen_all = what == _GO_ON and command[layouts.REPORT_AMOUNT_AT] == run.order
+    if abandoned := command[layouts.REPORT_ABANDONED_AT]:
         if max(abandoned) >= run.steps:
             return refusals.no_step(run)
         steps.abandon(context, run, abandoned)
@@ -116,12 +116,12 @@ def report(context: Context, command: Fields) -> Result:
     if error and not overflow.is_of_rollback(new):
         stop = stop or stopping.ask(context, run, FAILED, error)
         may_go_on = may_go_on and overflow.may_wind_down(run)
-    if stop is None:
-        _go_on(context, run, command, FAILED)
-    elif stop.has_begun or (may_go_on and not run.paused):
-        _go_on(context, run, command, stop.state)
+    if stop is None or stop.has_begun or (may_go_on and not run.paused):
+        _go_on(context, run, command, FAILED if stop is None else stop.state)
     else:
         stopping.begin(context, run, stop)
+    if run.is_ordered and run.waits:
+        steps.offer(context, run, output if has_seen_all else b"")
     if run.gate:
         flow_control.step_aside(context, run)
     save(context, run)

@@ -44,7 +44,7 @@ WAIT: Final = b"\x04"
 WAIT_POOLED_AT: Final = 0
 WAIT_LISTENER_AT: Final = 1
 MESSAGE: Final = b"\x05"
-"""+ digest of the name + position: name, data"""
+"""+ digest of the name (to byte 17) + position (to 25) [+ time, from level 22 on]: name, data"""
 MESSAGE_DATA_AT: Final = 1
 NOTE: Final = b"\x06"
 """+ number: kind, detail, time"""
@@ -68,6 +68,8 @@ RESTART: Final = b"\x0e"
 """input and version of the latest SEND_OR_START; pairs of a name and the rounds it may cause"""
 UNSEEN: Final = b"\x0f"
 """task, report, the steps that have got a message with that report or after it"""
+DELIVERY: Final = b"\x10"
+"""of an ordered run's latest message: time, step, place, held digests, whether a task was busy"""
 
 Row: TypeAlias = tuple[Any, ...]
 NO_END: Final[Row] = (b"", b"", b"")
@@ -183,6 +185,15 @@ def first(txn: ReadTransaction, run: Run, prefix: bytes) -> bytes:
     for key, _ in txn.scan(_ROWS, head):
         return key[8:] if key.startswith(head) else b""
     return b""
+
+
+def first_messages(txn: ReadTransaction, run: Run) -> list[bytes]:
+    """The place of the first message of each name, the earliest first."""
+    places, start = [], MESSAGE
+    while run.messages and (found := next(scan(txn, run, MESSAGE, start), None)):
+        places.append(found[0])
+        start = found[0][:17] + b"\xff"
+    return sorted(places, key=lambda place: place[17:])
 
 
 def _decode(key: bytes, stored: bytes) -> Row:

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import PATTERN_WAITS, ROLLBACK_OUTCOMES, UNREAD_INPUT
+from cluster.levels import MESSAGE_ORDER, PATTERN_WAITS, ROLLBACK_OUTCOMES, UNREAD_INPUT
 from cluster.primitives.runs import event_listeners, flow_control, rows
 from cluster.primitives.runs.announcing import announce_step
 from cluster.primitives.runs.hints import FAILURES_MIN, attempt_of
 from cluster.primitives.runs.layouts import LEAVE
 from cluster.primitives.runs.moves import enlarge, move
-from cluster.primitives.runs.record import LARGE, OUTSIDE, READY, WAITING, Run
+from cluster.primitives.runs.record import HELD, LARGE, OUTSIDE, READY, WAITING, Run
 from flo.wire.messages.engine_terms import decode_listen
 from flo.wire.messages.run_sagas import FINISHED, ROLLBACK, ROLLED_BACK, RUNNING, UNDO
-from flo.wire.run_terms import DATA_BYTES_MAX, STEPS_MAX, StepKind, StepStatus
+from flo.wire.run_terms import DATA_BYTES_MAX, HANDLED, RESTING, STEPS_MAX, StepKind, StepStatus
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -100,15 +100,48 @@ def add_step(context: Context, run: Run, reported: rows.Row) -> None:
     until_ms = 0 if ms is None else now_ms + ms
     step = Step(number, (step_id, name, kind, OPEN, output, child, b"", 0, now_ms, until_ms))
     open_wait(context, run, step, pooled=pooled)
-    if kind == RECEIVE and run.messages:
-        place = rows.first(txn, run, rows.named(rows.MESSAGE, name))
-        if place:
-            data = rows.need(txn, run, place)[rows.MESSAGE_DATA_AT]
-            rows.delete(txn, run, place)
-            run.messages -= 1
-            run.nbytes -= len(data)
-            step.set_output(run, data)
-            end_wait(context, run, step, DONE)
+    may_take = kind == RECEIVE and run.messages and not run.is_ordered
+    if may_take and (place := rows.first(txn, run, rows.named(rows.MESSAGE, name))):
+        _deliver(context, run, step, place)
+
+
+def _deliver(context: Context, run: Run, step: Step, place: bytes) -> None:
+    step.set_output(run, rows.need(context.txn, run, place)[rows.MESSAGE_DATA_AT])
+    rows.delete(context.txn, run, place)
+    run.messages -= 1
+    run.nbytes -= len(step.output)
+    end_wait(context, run, step, DONE)
+
+
+def held_messages(txn: ReadTransaction, run: Run) -> list[tuple[bytes, Step]]:
+    """The first message of each awaited name with its wait, the earliest first."""
+    firsts = rows.first_messages(txn, run) if run.waits and run.is_ordered else []
+    found = [(place, rows.first(txn, run, rows.RECEIVER + place[1:17])) for place in firsts]
+    return [(place, read_step(txn, run, rows.step_of(wait))) for place, wait in found if wait]
+
+
+def offer(context: Context, run: Run, activity: bytes = b"") -> bool:
+    """Delivers the earliest awaited message of an ordered run, if DESIGN.md allows that now."""
+    txn, rests = context.txn, run.state == WAITING or activity == RESTING
+    if rests:
+        rows.delete(txn, run, rows.DELIVERY)
+    if run.messages and run.waits:  # The timer looks at the deferred waits again.
+        run.wake_ms = rows.time_of_wait(rows.first(txn, run, rows.WAIT))
+    if not (held := held_messages(txn, run) if rests or activity else []):
+        return False
+    place, wait = held[0]
+    since_ms, _, _, names, was_busy = rows.get(txn, run, rows.DELIVERY) or (0, 0, b"", (), False)
+    if place[1:17] in names:
+        is_live = int.from_bytes(place[25:], "big") > max(since_ms, run.taken_ms)
+        first = next(each for each in rows.first_messages(txn, run) if each[1:17] in names)
+        if place != first or not (is_live or (was_busy and activity == HANDLED)):
+            return False
+    names = sorted({*names, *[at[1:17] for at, _ in rows.scan(txn, run, rows.RECEIVER)]})
+    is_busy = run.state == HELD and not rests
+    rows.put(txn, run, rows.DELIVERY, (context.stamp_ms, wait.number, place, names, is_busy))
+    _deliver(context, run, wait, place)
+    wake(context, run)
+    return True
 
 
 def open_wait(context: Context, run: Run, step: Step, *, pooled: bool) -> None:
@@ -218,19 +251,25 @@ def abandon(context: Context, run: Run, numbers: tuple[int, ...]) -> None:
             end_wait(context, run, step, ABANDONED)
         elif step.kind == RECEIVE and step.status == DONE:
             taken.append(step)
-    unwanted: list[tuple[bytes, bytes]] = []
+    unwanted: list[tuple[Step, bytes]] = []
     for step in taken:
         data, step.status = step.output, ABANDONED
         step.set_output(run, b"")
         step.write(context.txn, run)
-        receiver = find_receiver(context.txn, run, step.name)
-        if receiver is None:
-            unwanted.append((step.name, data))
-        else:
-            receiver.set_output(run, data)
-            end_wait(context, run, receiver, DONE)
-    for name, data in reversed(unwanted):
-        keep_message(context, run, name, data, in_front=True)
+        if not hand_over(context, run, step.name, data):
+            unwanted.append((step, data))
+    for step, data in reversed(unwanted):
+        keep_message(context, run, step.name, data, _former_position(context.txn, run, step))
+
+
+def _former_position(txn: ReadTransaction, run: Run, step: Step) -> bytes:
+    """That of a wait's message; if it is unknown, one in front of any others."""
+    latest, head = rows.get(txn, run, rows.DELIVERY), rows.named(rows.MESSAGE, step.name)
+    if latest and latest[1] == step.number and rows.get(txn, run, latest[2]) is None:
+        return bytes(latest[2][17:])
+    firsts = rows.first_messages(txn, run) if run.is_ordered else [rows.first(txn, run, head)]
+    first = firsts[0] if firsts else b""
+    return first and (int.from_bytes(first[17:25], "big") - 1).to_bytes(8, "big")
 
 
 def _unseen(txn: ReadTransaction, run: Run) -> tuple[int, ...]:
@@ -251,13 +290,18 @@ def find_receiver(txn: ReadTransaction, run: Run, name: bytes) -> Step | None:
     return read_step(txn, run, rows.step_of(place)) if place else None
 
 
-def keep_message(
-    context: Context, run: Run, name: bytes, data: bytes, *, in_front: bool = False
-) -> None:
-    """Keeps a message for a later wait, behind the others of its name or in front of them."""
-    head = rows.named(rows.MESSAGE, name)
-    first = rows.first(context.txn, run, head) if in_front else b""
-    position = int.from_bytes(first[-8:], "big") - 1 if first else _MIDDLE + context.new_id()
-    rows.put(context.txn, run, head + position.to_bytes(8, "big"), (name, data))
+def hand_over(context: Context, run: Run, name: bytes, data: bytes) -> bool:
+    """Ends the first open wait for a message, unless it must be kept."""
+    if receiver := None if run.is_ordered else find_receiver(context.txn, run, name):
+        receiver.set_output(run, data)
+        end_wait(context, run, receiver, DONE)
+    return receiver is not None
+
+
+def keep_message(context: Context, run: Run, name: bytes, data: bytes, at: bytes = b"") -> None:
+    """Keeps a message for a later wait, by default behind the others."""
+    stamp = context.stamp_ms.to_bytes(8, "big") if context.level >= MESSAGE_ORDER else b""
+    at = at or (_MIDDLE + context.new_id()).to_bytes(8, "big") + stamp
+    rows.put(context.txn, run, rows.named(rows.MESSAGE, name) + at, (name, data))
     run.messages += 1
     run.nbytes += len(data)

@@ -6,13 +6,14 @@ from heapq import merge
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.levels import CACHED_RUNS, FLOW_CONTROL, LARGE_RUNS
+from cluster.levels import CACHED_RUNS, FLOW_CONTROL, LARGE_RUNS, MESSAGE_ORDER
 from cluster.primitives.objects import read_object
 from cluster.primitives.runs import (
     caching,
     flow_control,
     pushed,
     rows,
+    steps,
     stopped_code,
     stopping,
     turns,
@@ -49,7 +50,7 @@ from cluster.state.commands import ARGUMENTS_AT, CONTENT_AT, EMPTY, MARK_AT
 from cluster.state.fields import ROW_KEY_AT
 from cluster.state.store import Table
 from flo.wire.messages.engine_terms import ENGINE
-from flo.wire.run_terms import READS_LARGE, CrashedRunFilter
+from flo.wire.run_terms import ORDERS_MESSAGES, READS_LARGE, RESTING, CrashedRunFilter
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -101,13 +102,12 @@ def take(context: Context, command: Fields) -> Result:
         return (EMPTY,)
     taken: list[tuple[bytes, int]] = []
     room = PAGE_BYTES
-    size_class = _size_class(context, has)
     for key, row in list(islice(lines[0] if len(lines) == 1 else merge(*lines, key=_rank), limit)):
         run = turns.standing(txn, unseal(_LINES, key, row))
         room -= run.nbytes + run.memo_bytes + STEP_BYTES * run.steps
         if taken and room < 0:
             break
-        _adapt(run, size_class, cache)
+        _adapt(context, run, has, cache)
         _hold(context, run, worker, versions[run.function])
         lengths[run.function] -= 1
         taken.append((run.key, run.task))
@@ -152,7 +152,7 @@ def _take_in_turns(context: Context, command: Fields, cache: bytes) -> Result:
                 break
             turns.count_passes(context, contenders, winner)
             offer.accept(context)
-            _adapt(run, _size_class(context, has), cache)
+            _adapt(context, run, has, cache)
             _hold(context, run, worker, versions[winner.full])
             offer.follow_up(context)
             taken.append((run.key, run.task))
@@ -164,14 +164,14 @@ def _take_in_turns(context: Context, command: Fields, cache: bytes) -> Result:
     return (0, _TAKEN, tuple(taken)) if taken else (EMPTY,)
 
 
-def _size_class(context: Context, labels: set[bytes]) -> int:
-    return RAISED if READS_LARGE in labels and context.level >= LARGE_RUNS else STANDARD
-
-
-def _adapt(run: Run, size_class: int, cache: bytes) -> None:
+def _adapt(context: Context, run: Run, labels: set[bytes], cache: bytes) -> None:
     """Fits a run to what its taker reads and caches."""
     if run.size_class != LARGE:
-        run.size_class = size_class
+        is_raised = READS_LARGE in labels and context.level >= LARGE_RUNS
+        run.size_class = RAISED if is_raised else STANDARD
+    run.is_ordered |= ORDERS_MESSAGES in labels and not run.steps and context.level >= MESSAGE_ORDER
+    while run.is_ordered and ORDERS_MESSAGES not in labels:  # It would not ask for held messages.
+        run.is_ordered = steps.offer(context, run, RESTING)
     if run.cached and caching.label_of(run) != cache:
         run.cached = b""
 
@@ -254,7 +254,7 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
         first = run.steps if run.size_class == LARGE or run.cached else 0
         if run.by_engine:
             first = max(0, run.steps - 1)
-        steps, room = read_steps(txn, run, first, room)
+        page, room = read_steps(txn, run, first, room)
         resumption: Fields | None = None
         if run.cached:
             resumption, room = caching.resumption(txn, run, room)
@@ -267,7 +267,7 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
             memo,
             run.order,
             run.steps,
-            steps,
+            page,
             *(birth[rows.ORIGIN_AT :] or rows.NO_ORIGIN),
             run.size_class,
             resumption,

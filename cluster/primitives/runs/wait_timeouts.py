@@ -35,8 +35,7 @@ _SCAN_COST: Final = 256
 def end_due(context: Context, run: Run, delivered_ms: int = 0) -> None:
     """All events up to `delivered_ms` have reached the run."""
     holds_sleeps = context.level >= OVERDUE_SLEEPS
-    while 0 < run.wake_ms <= context.stamp_ms and context.posts.room > 0:
-        step = steps.first_wait(context.txn, run)
+    while step := _first_due(context, run, context.stamp_ms):
         is_held = step.kind == steps.EVENT
         if holds_sleeps and step.kind in _RIVALS and step.ended_ms > delivered_ms:
             is_held = holds_sleeps = run.waits > 1 and _awaits_event(context, run)
@@ -44,6 +43,20 @@ def end_due(context: Context, run: Run, delivered_ms: int = 0) -> None:
             break
         steps.end_wait(context, run, step, steps.ELAPSED)
     steps.wake(context, run)
+
+
+def _first_due(context: Context, run: Run, until_ms: int) -> steps.Step | None:
+    """Passes over the *deferred* waits, before whose time a held message has come."""
+    if not 0 < run.wake_ms <= until_ms or context.posts.room <= 0:
+        return None
+    if not (held := steps.held_messages(context.txn, run)):
+        return steps.first_wait(context.txn, run)
+    delivery = rows.get(context.txn, run, rows.DELIVERY) or (0,)
+    since_ms = max(delivery[0], *[wait.began_ms for _, wait in held])
+    sent_ms, waits = int.from_bytes(held[0][0][25:], "big"), steps.open_steps(context.txn, run)
+    step = next((it for it in waits if it.began_ms > since_ms or it.ended_ms < sent_ms), None)
+    run.wake_ms = 0 if step is None else step.ended_ms
+    return step if 0 < run.wake_ms <= until_ms else None
 
 
 def _awaits_event(context: Context, run: Run) -> bool:
@@ -92,8 +105,8 @@ def hear(context: Context, run: Run, number: int, position: bytes, data: bytes) 
 def _end_earlier(context: Context, run: Run, at_ms: int) -> None:
     """Ends the waits whose time was over before an event. The timer looks at the others again."""
     run.wake_ms = _first_ms(context.txn, run)
-    while 0 < run.wake_ms < min(at_ms, context.stamp_ms + 1) and context.posts.room > 0:
-        steps.end_first_wait(context, run, steps.ELAPSED)
+    while step := _first_due(context, run, min(at_ms - 1, context.stamp_ms)):
+        steps.end_wait(context, run, step, steps.ELAPSED)
     steps.wake(context, run)
     save(context, run)
 

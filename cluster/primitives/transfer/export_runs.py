@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.levels import RUNS
+from cluster.levels import MESSAGE_ORDER, RUNS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.commands import live
 from cluster.primitives.kv.system import system_namespace
@@ -34,6 +34,7 @@ from flo.wire.admin.export import pack_place, pack_rows, unpack_place
 from flo.wire.messages.engine_terms import ENGINE, home_of
 from flo.wire.messages.export import ExportRowKind
 from flo.wire.messages.export_runs import BEFORE_FUNCTIONS, LAST_PART, OF_POSTS
+from flo.wire.messages.run_memos import mark_as_ordered
 from flo.wire.messages.run_rules import row_of_rules
 from flo.wire.routing import partition_of
 
@@ -180,7 +181,11 @@ def scan_parts(txn: ReadTransaction, run: Run, after: bytes) -> Iterator[tuple[b
         if rank < after[:1]:
             continue
         start = after[1:] + b"\x00" if rank == after[:1] else b""
-        for place, row in rows.scan(txn, run, prefix, start):
+        found = rows.scan(txn, run, prefix, start)
+        if prefix == rows.MESSAGE and start[:1] != prefix and read_level(txn)[0] >= MESSAGE_ORDER:
+            named = sorted([(at[17:] + at[:17], at) for at, _ in rows.scan(txn, run, prefix)])
+            found = ((name, rows.need(txn, run, at)) for name, at in named if name >= start)
+        for place, row in found:
             more: Fields = (_pooled(txn, run, place, row),) if prefix == rows.STEP else ()
             yield rank + place + created, kind, row + more
     data = rows.input_of(txn, run, birth)
@@ -201,7 +206,7 @@ def _head(txn: ReadTransaction, run: Run, birth: Fields) -> Fields:
     """The fields of `flo.wire.messages.export_runs.RunHeader`."""
     _, labels, asked_version, parent, parent_function = birth[: rows.ORIGIN_AT]
     is_queued = run.gate == QUEUED or bool(run.queue)
-    state = run.state
+    state, memo = run.state, rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b""
     if run.queue and (run.gate != ASKING or run.attempt or run.steps):
         state = DELAYED if run.gate == ASKING else READY  # This tells an import who has a place.
     return (
@@ -211,7 +216,7 @@ def _head(txn: ReadTransaction, run: Run, birth: Fields) -> Fields:
         0 if state <= HELD else run.created_ms if is_queued else run.due_ms,
         run.run_end_ms,
         min(run.least - run.unseen, URGENT) if run.state == WAITING else 0,
-        rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b"",
+        mark_as_ordered(memo) if run.is_ordered and run.steps else memo,
         *(rows.get(txn, run, rows.END) or rows.NO_END),
         *(run.steps, run.order),
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import DEPLOYS, HISTORY, LARGE_RUNS, ROLLBACK_OUTCOMES
+from cluster.levels import DEPLOYS, HISTORY, LARGE_RUNS, MESSAGE_ORDER, ROLLBACK_OUTCOMES
 from cluster.primitives.runs import (
     blocking,
     event_listeners,
@@ -22,6 +22,7 @@ from cluster.state.checksum import seal
 from cluster.state.store import Table
 from flo.wire.messages.run import bytes_of_origin
 from flo.wire.messages.run_edits import EDITED, bytes_of_edited
+from flo.wire.messages.run_memos import mark_as_ordered
 from flo.wire.run_terms import (
     DATA_BYTES_MAX,
     HISTORY_MAX,
@@ -69,6 +70,7 @@ def rebuild(context: Context, whole: AssembledExportedRun, run_key: bytes) -> bo
     if whole.origin:
         tags.attach(run, whole.origin[1], context.level)
     if head.memo:
+        run.is_ordered = context.level >= MESSAGE_ORDER and head.memo == mark_as_ordered(head.memo)
         rows.put(txn, run, rows.MEMO, (head.memo,))
     if run.has_ended or head.error:
         error = head.error.decode(errors="ignore").encode()
@@ -83,6 +85,7 @@ def rebuild(context: Context, whole: AssembledExportedRun, run_key: bytes) -> bo
     if whole.message_keys and (run.steps or run.notes or run.messages):  # Else it has had none.
         message_keys.write(txn, run, whole.message_keys)
     steps.wake(context, run)
+    steps.offer(context, run)
     if context.level >= DEPLOYS and not run.by_engine:
         blocking.adopt(context, run, whole.notes)
     if context.level >= ROLLBACK_OUTCOMES:
@@ -147,10 +150,10 @@ def _write_steps(context: Context, run: Run, whole: AssembledExportedRun) -> Non
 
 
 def _write_messages(context: Context, run: Run, whole: AssembledExportedRun) -> None:
-    for name, data in whole.messages:
-        receiver = steps.find_receiver(context.txn, run, name)
-        if receiver is None:
-            steps.keep_message(context, run, name, data)
-        else:
-            receiver.set_output(run, data)
-            steps.end_wait(context, run, receiver, steps.DONE)
+    """Those of an ordered run get no time, and all their names are held until it rests."""
+    for number, (name, data) in enumerate(whole.messages, 1 << 62):
+        if not steps.hand_over(context, run, name, data):
+            at = number.to_bytes(8, "big") if run.is_ordered else b""
+            steps.keep_message(context, run, name, data, at)
+    if run.is_ordered and (names := [at[1:17] for at in rows.first_messages(context.txn, run)]):
+        rows.put(context.txn, run, rows.DELIVERY, (context.stamp_ms, -1, b"", names, False))

@@ -38,6 +38,7 @@ class HttpEndpointConfig(NamedTuple):
     """The function has runs in all partitions."""
     reads_large: bool = False
     """It knows the higher limits of runs."""
+    orders_messages: bool = False
 
 
 def endpoint_key(function: bytes) -> bytes:

@@ -28,3 +28,10 @@ def split_memo(memo: bytes) -> tuple[bytes, bytes]:
 
 def join_memo(marks: bytes, rest: bytes) -> bytes:
     return _HEAD + len(marks).to_bytes(2, "big") + marks + rest if marks else rest
+
+
+def mark_as_ordered(memo: bytes) -> bytes:
+    """In an export, `@ordered` among the names of the marks stands for `Run.is_ordered`."""
+    marks, rest = split_memo(memo)
+    names, _, rows = marks.partition(b"\0")
+    return memo if b"@ordered\n" in names else join_memo(names + b"@ordered\n\0" + rows, rest)

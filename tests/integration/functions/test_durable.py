@@ -143,7 +143,7 @@ async def test_the_loser_of_a_race_hands_its_message_on(node, client, app):
     for message in ("b1", "a1", "b2", "a2"):
         await run.send(message[0], message)
     node.serve(app)
-    assert await run.result() == ["a1", "a2", "b1", "b2"]
+    assert await run.result() == ["b1", "a1", "b2", "a2"]
 
 
 async def test_a_message_interrupts_a_long_step_for_good(node, client, app):

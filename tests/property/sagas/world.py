@@ -26,7 +26,7 @@ from flo.functions.run import Run
 from flo.wire.messages import run as wire
 from flo.wire.routing import partition_of_slot
 from flo.wire.rules import checked
-from flo.wire.run_terms import READS_LARGE, FunctionDefineMode
+from flo.wire.run_terms import ORDERS_MESSAGES, READS_LARGE, FunctionDefineMode
 from flo.wire.status import Reason
 from tests.property.flow_partition import Partition
 from tests.simulation.sockets import SimLoop
@@ -76,6 +76,9 @@ class _Partition(Partition):
 class World:
     """`seconds_of` returns how long the next blocking step or job takes."""
 
+    labels = (READS_LARGE, ORDERS_MESSAGES)
+    """Those of the next worker."""
+
     def __init__(self, rng, app, seconds_of, level=NEWEST):
         self.rng, self.app, self.seconds_of = rng, app, seconds_of
         self.loop = asyncio.get_running_loop()
@@ -104,6 +107,14 @@ class World:
     def crash(self):
         self.worker.kill()
         self.worker = Context().run(_Worker, self)
+
+    def move(self, room=1 << 20):
+        """Replaces the partitions by imports of their exports."""
+        for number, old in enumerate(self.partitions):
+            new = _Partition(number, old.replica.level)
+            new.jump(round(self.loop.time() * 1000))
+            self.partitions[number] = old.imported(new, room)
+            self.enter(new)
 
     def enter(self, partition, *commands):
         partition.now_ms = round(self.loop.time() * 1000)
@@ -208,7 +219,7 @@ class _Worker(WorkerLoop):
     def __init__(self, world):
         host = WorkerRuntime(_Gateway(world), b"w%d" % world.reports, 50)
         host._threads = _Threads(world)
-        super().__init__(host, world.app, (READS_LARGE,), None)
+        super().__init__(host, world.app, world.labels, None)
         self._world = world
         for slot in range(PARTITIONS):
             self._leases[slot] = RunLeaseRenewer(

@@ -261,11 +261,8 @@ class FunctionOwnership:
         for each in functions:
             if self._url is not None and registration.is_home(gateway, each, partition):
                 limits = each._settings.task_ms, each.version, each._spread
-                await set_endpoint(
-                    gateway,
-                    each._encoded_name,
-                    HttpEndpointConfig(self._url, FLO, *limits, reads_large=True),
-                )
+                new = HttpEndpointConfig(self._url, FLO, *limits, reads_large=True)
+                await set_endpoint(gateway, each._encoded_name, new._replace(orders_messages=True))
 
     def _yield(self, claim: _OwnershipClaim, holders: Sequence[LiveWorker]) -> None:
         claim.has_defined, claim.has_yielded = False, True

@@ -194,6 +194,7 @@ class Journal:
         "traceback",
         "undelivered",
         "undos",
+        "unread",
     )
 
     def __init__(
@@ -210,8 +211,7 @@ class Journal:
         """`memo` is the part that is not marks, as the cluster has it."""
         self._task = task._replace(memo=self.memo) if marks else task
         self.outcome = b""
-        self._reports = 0
-        self._turn = task.order
+        self._reports, self._turn = 0, task.order
         self._numbered = self._stored_count = task.step_count
         self._unsent: deque[tuple[wire.NewStep, JournalStepEntry]] = deque()
         self._abandoned: list[int] = []
@@ -281,6 +281,8 @@ class Journal:
         """The number of the step `EARLY_EVENTS`."""
         self.receiving: list[JournalStepEntry] = []
         """The waits for messages whose end the code has not seen."""
+        self.unread: tuple[int, int, int] | None = None
+        """The latest known order, step count and number of messages, if some may be held."""
         self._early: EarlyEvents | None = None
         self._defaults: StoredDefaults | None = None
         self._wake: JournalStepEntry | None = None
@@ -689,6 +691,8 @@ class Journal:
             if 0 < step.order <= summary.order:
                 ended.append((number, step))
         self.note_ends(ended)
+        unread = summary.order, summary.step_count, summary.messages
+        self.unread = unread if summary.messages and self.receiving else None
         return summary.change
 
     def _are_open(self, old: list[int], near: list[int], page: wire.RunDetails) -> bool:
@@ -871,7 +875,7 @@ class Journal:
         self._stored_count += len(body.steps)
         if memo is not None:
             self.is_guarded = memo == COMPENSATES
-        if ending is GO_ON and reported.state != RunState.HELD:
+        if ending.next is NextRunAction.GO_ON and reported.state != RunState.HELD:
             if reported.state not in (RunState.CANCELLED, RunState.TIMED_OUT):
                 raise LeaseLostError("the run was paused, or has ended")
             self.is_stopped = True

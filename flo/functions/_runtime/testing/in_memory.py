@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-from collections import defaultdict, deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
 from functools import partial
@@ -32,6 +31,8 @@ from flo.wire.messages.run_output import RunOutputAppend
 from flo.wire.messages.run_sagas import COMPENSATES, ROLLBACK, SagaAbortState, encode_stop
 from flo.wire.run_terms import (
     BLOCKED,
+    HANDLED,
+    RESTING,
     WAITS_MAX,
     NextRunAction,
     RunSizeClass,
@@ -40,7 +41,7 @@ from flo.wire.run_terms import (
     StepStatus,
 )
 
-_LOOK_S = 0.001
+_LOOK_S, _RECEIVE = 0.001, StepKind.RECEIVE
 _CONTINUATIONS_MAX = 1000
 _BLOCKS_MAX = 10
 """Code outside of steps may fail a few times, and then work again."""
@@ -59,7 +60,8 @@ class InMemoryRun:
         self.open: list[int] = []
         self.pages: dict[tuple[bytes, bytes], wire.RunHistoryEntry] = {}
         """The notes with marks, by kind and place."""
-        self.messages: dict[bytes, deque[bytes]] = defaultdict(deque)
+        self.messages: list[tuple[bytes, bytes]] = []
+        self.held: dict[bytes, bool] = {}
         self.order = self.shown = self.failures = self.blocks = 0
         self.output = self.memo = b""
         self.continuations = 0
@@ -120,6 +122,16 @@ class InMemoryRun:
         self.end_step(len(self.steps) - 1, StepStatus.DONE, stop.error)
         self.memo, self.failures = join_memo(split_memo(self.memo)[0], encode_stop(stop)), 0
         self.state, self.due_ms = RunState.DELAYED, now_ms
+
+    def offer(self, activity: bytes) -> None:
+        """As the cluster does. `held` has the names, and whether a task was busy."""
+        self.held = {} if activity == RESTING else self.held
+        waits = {self.steps[n].name: n for n in self.open[::-1] if self.steps[n].kind == _RECEIVE}
+        name, data = next((it for it in self.messages if it[0] in waits), (b"", b""))
+        if name and (name not in self.held or (self.held[name] and activity == HANDLED)):
+            self.held |= dict.fromkeys(waits, activity != RESTING)
+            self.messages.remove((name, data))
+            self.end_step(waits[name], StepStatus.DONE, data)
 
     def end_step(self, number: int, status: int, output: bytes = b"") -> None:
         self.order += 1
@@ -292,7 +304,7 @@ class InMemoryGateway(Gateway):
             await asyncio.sleep(_LOOK_S)
         blank = wire.RunSummary._make([0] * len(wire.RunSummary._fields))
         summary = blank._replace(change=run.order, order=run.order, priority=run.start.priority)
-        summary = summary._replace(state=run.state, messages=sum(map(len, run.messages.values())))
+        summary = summary._replace(state=run.state, messages=len(run.messages))
         steps, summary = tuple(run.steps[body.first_step :]), summary._replace(run=body.run)
         summary = summary._replace(taken_ms=0 if run.attempt is None else run.created_ms)
         return wire.RunDetails(summary, steps, run.output, input=run.start.input, notes=notes)
@@ -314,7 +326,7 @@ class InMemoryGateway(Gateway):
         for number in sorted(set(body.abandoned), reverse=True):
             step = run.steps[number]
             if step.kind == StepKind.RECEIVE and step.status == StepStatus.DONE:
-                run.messages[step.name].appendleft(step.output)
+                run.messages.insert(0, (step.name, step.output))
             elif step.order:
                 continue
             run.end_step(number, StepStatus.ABANDONED)
@@ -338,7 +350,7 @@ class InMemoryGateway(Gateway):
             if isinstance(post, wire.RunStart) and post.function.decode() in self.calls:
                 self._started.append(self.add(self._function(post.function.decode()), post))
             if isinstance(post, wire.RunSendSignal) and post.run in self._runs:
-                self._runs[post.run].messages[post.name].append(post.data)
+                self._runs[post.run].messages.append((post.name, post.data))
         self._go_on(run, body)
         return wire.RunReportResult(run.state)
 
@@ -368,6 +380,8 @@ class InMemoryGateway(Gateway):
             run.failures += 1
         elif report.next != NextRunAction.GO_ON:
             run.state = RunState.FAILED
+        elif report.output:
+            run.offer(report.output)
 
     def _function(self, name: str) -> Function[Any, Any]:
         real = self._functions.get(name)
@@ -411,12 +425,14 @@ class InMemoryGateway(Gateway):
 
     def _is_ready(self, run: InMemoryRun) -> bool:
         """Ends the waits that can end, and says whether the run needs a task."""
+        if run.state is RunState.WAITING and run.order == run.shown:
+            run.offer(RESTING)
         for number in list(run.open):
             step = run.steps[number]
             child = self._runs.get(step.child)
-            if step.kind == StepKind.RECEIVE and run.messages[step.name]:
-                run.end_step(number, StepStatus.DONE, run.messages[step.name].popleft())
-            elif child is not None and child.state >= RunState.COMPLETED:
+            if step.kind == StepKind.RECEIVE and step.name in dict(run.messages):
+                continue
+            if child is not None and child.state >= RunState.COMPLETED:
                 status = StepStatus.DONE if child.state is RunState.COMPLETED else StepStatus.FAILED
                 run.end_step(number, status, child.output)
             elif 0 < step.ended_ms <= self._now_ms:
