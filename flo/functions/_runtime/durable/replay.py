@@ -38,7 +38,10 @@ from flo.wire.messages.run import NewStep, RunDetails, RunHistoryEntry, Step, Ta
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.run_sagas import WIND_DOWN_STEPS
 from flo.wire.run_terms import (
+    HANDLED,
+    HANDLING,
     LARGE_STEPS_MAX,
+    RESTING,
     STEPS_MAX,
     TEXT_BYTES_MAX,
     WAITS_MAX,
@@ -167,6 +170,7 @@ class Replay:
         "_resting",
         "_slot",
         "_timer",
+        "_told",
         "_unknown_s",
         "_unreadable",
         "_waiting",
@@ -188,6 +192,7 @@ class Replay:
         "matcher",
         "policy",
         "probe",
+        "reader",
         "refusal",
         "run_trial",
         "running",
@@ -255,6 +260,10 @@ class Replay:
         self.refusal: ValidationError | None = None
         """Why a strict run fails without a rollback."""
         self.has_received = False
+        self.reader: Branch | None = None
+        """It has received the latest message."""
+        self._told: object = None
+        """The state for which `_listen` has last asked for a held message."""
         self.has_shared_state = False
         """A step may have left the run's objects in the context of a pooled connection. They then
         look exposed, but do not in a replay, which skips the step."""
@@ -899,7 +908,7 @@ class Replay:
             self.end(TaskOutcome(NextRunAction.RELEASE))
         elif self._may_stay_awake():
             self._slot.leave()  # The children that it waits for may need it.
-            await self._listen()
+            await self._listen(rests=True)
         else:
             if self._is_overdue and not self.journal.has_woken:
                 self.warn(_OVERDUE)
@@ -1013,7 +1022,11 @@ class Replay:
         missing = [each.need - sum(entry.turn > 0 for entry in each.entries) for each in pools]
         return min(missing, default=None)
 
-    async def _listen(self) -> None:
+    async def _listen(self, *, rests: bool = False) -> None:
+        if self.journal.unread and self._told != (told := (self.journal.unread, rests)):
+            self._told, self._must_ask = told, True
+            await self._sync(rests=rests)
+            return
         self._news = self._loop.create_future()
         if not (self._waiting or self.tree.timeouts):
             await self._news
@@ -1034,7 +1047,7 @@ class Replay:
         self._must_sync = True
         self.wake()
 
-    async def _sync(self) -> None:
+    async def _sync(self, *, rests: bool = False) -> None:
         """Makes a checkpoint, and learns which waits have ended."""
         if self.tree.timeouts and self.open_waits:
             timers.store_open(self, is_suspending=False)
@@ -1052,7 +1065,7 @@ class Replay:
             return
         if self.journal.has_news or self._must_ask:
             self._must_ask = False
-            await self.journal.report(GO_ON)
+            await self.journal.report(self._checkpoint(rests=rests))
             if self.journal.is_guarded or self.journal.is_stopped:
                 self._heed_stop()
             self.journal.settle_reported()
@@ -1066,6 +1079,14 @@ class Replay:
         if self._waiting and not self._ready:
             self._watch = self._loop.create_task(self.journal.read(None, change, BLOCK_MS))
             self._watch.add_done_callback(self._watched)
+
+    def _checkpoint(self, *, rests: bool) -> TaskOutcome:
+        """Tells the cluster whether the run is ready for a message that it holds."""
+        if not (self.journal.unread and (rests or self.running or self.unstored_s)) or self._ready:
+            return GO_ON
+        idle = (it.branch for it in self._waiting if it.entries[0].step.status == StepStatus.OPEN)
+        busy = HANDLING if self.reader and self.reader.task and self.reader not in idle else HANDLED
+        return GO_ON._replace(output=RESTING if rests else busy, amount=self.journal.unread[0])
 
     def _note_turns(self) -> None:
         """Makes the branches ready whose waits are over."""
