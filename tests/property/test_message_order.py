@@ -82,6 +82,11 @@ async def drains(ctx: Context) -> list[str]:
     return seen
 
 
+@app.function()
+async def votes(ctx: Context) -> list[str]:
+    return await asyncio.gather(*[ctx.receive(str(number)) for number in range(60)])
+
+
 async def begin(function, *, level=MESSAGE_ORDER, labels=World.labels, after_s=0):
     """Returns when the first worker is gone."""
     world = World(Random(0), app, lambda: 0.1, level)
@@ -194,6 +199,14 @@ async def test_an_export_in_small_pages_keeps_the_order():
         await run.send(name, name if name == "checkout" else name + " " * 200_000)
     world.move(room=1)
     assert [each.strip() for each in await result_of(world, run)] == CART
+
+
+@simulated
+async def test_many_waits_for_a_backlog_cost_few_executions():
+    world, run = await begin(votes)
+    await send(run, map(str, range(60)))
+    assert len(await result_of(world, run)) == 60
+    assert (await run.status()).attempt <= 10
 
 
 @simulated

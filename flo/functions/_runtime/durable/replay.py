@@ -8,7 +8,6 @@ from contextlib import suppress
 from contextvars import Context
 from heapq import heappop, heappush
 from inspect import CORO_CREATED, getcoroutinestate
-from math import inf
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from flo.exceptions import ValidationError
@@ -16,6 +15,7 @@ from flo.functions._editions import WorkerPolicy
 from flo.functions._runtime.determinism.matching import ReplayMismatch, StepMatcher
 from flo.functions._runtime.determinism.progress import path_of
 from flo.functions._runtime.durable import operator_waits, timers
+from flo.functions._runtime.durable.awake import AwakeTime
 from flo.functions._runtime.durable.branches import Branch, BranchActivity, BranchTree, current
 from flo.functions._runtime.durable.refusals import reject
 from flo.functions._runtime.task.journal import (
@@ -64,8 +64,8 @@ _LOOK_S = 0.5
 """Between looks at branches that wait for something unknown, and at a pause."""
 _SHARED_S = 2.0
 """How long a run with `has_shared_state` stays awake before it is replayed."""
-_AWAKE_SHARE = 0.1
-"""Of the function's timeout. After it the end of a wait gets a new task, and so all of it."""
+_RECEIVERS_MANY = 8
+"""With more open waits for messages, a run awaits the quiet period, as each would be a replay."""
 _CALM_PASSES = 4
 """Passes of the loop in which the end of a task reaches those that gather it, and that is seen."""
 _PASSES_MAX = 1000
@@ -145,16 +145,14 @@ class Replay:
     # Without slots, CPython gives each instance of more than 30 attributes a slow dict.
     __slots__ = (
         "__weakref__",
-        "_active_s",
         "_alarm",
-        "_awake_s",
+        "_awake",
         "_beginning",
         "_doubts",
         "_ending",
         "_finishes_steps",
         "_has_retried",
         "_held_up_s",
-        "_is_overdue",
         "_is_paused",
         "_judge_at_s",
         "_lagging_s",
@@ -166,7 +164,6 @@ class Replay:
         "_operations",
         "_readers",
         "_ready",
-        "_renew_at_s",
         "_resting",
         "_slot",
         "_timer",
@@ -217,16 +214,12 @@ class Replay:
         slot: ConcurrencySlot,
         policy: WorkerPolicy,
     ) -> None:
-        self.policy = policy
-        self.host = host
-        self.task = task
-        self.journal = journal
+        self.policy, self.host, self.task, self.journal = policy, host, task, journal
         self.matcher = StepMatcher(task.run, journal, policy)
-        self.secrets = NO_SECRETS
+        self.secrets, self.upcasters = NO_SECRETS, _NO_UPCASTERS
         self.encode_input: Callable[[object], bytes] | None = None
         self.verify_input: Callable[[object, bytes], None] | None = None
         self.trigger: TriggeringEvent | None = None
-        self.upcasters = _NO_UPCASTERS
         self.tree = BranchTree(task.run, self.wake)
         self.running = 0
         """Steps whose code runs."""
@@ -274,8 +267,7 @@ class Replay:
         """If the run can only wait, `drive` may leave its code alive."""
         self._resting: dict[asyncio.Future[Any], Any] | None = None
         """While it stays so between two tasks: what each branch awaits."""
-        self._slot = slot
-        self._loop = asyncio.get_running_loop()
+        self._slot, self._loop = slot, asyncio.get_running_loop()
         self._news: asyncio.Future[None] | None = None
         self._ending: TaskOutcome | None = None
         self._finishes_steps = False
@@ -290,17 +282,13 @@ class Replay:
         self._timer: asyncio.TimerHandle | None = None
         self._watch: asyncio.Task[RunDetails] | None = None
         self._alarm: asyncio.TimerHandle | None = None
-        self._must_ask = self._must_sync = self._is_paused = self._is_overdue = False
-        self._has_retried = False
+        self._must_ask = self._must_sync = self._is_paused = self._has_retried = False
         self._needs_next_task = False
         """A step waits for the throttle, so the task ends when the running steps have ended."""
         self._held_up_s: float | None = None
         self._lagging_s: float | None = None
         """Since when the stored end of a timeout waits for a slow branch."""
-        self._awake_s: float | None = None
-        """Since when the run waits without its slot."""
-        self._active_s, self._renew_at_s = 0.0, inf
-        """When the code last got an end or began work; see `_AWAKE_SHARE`."""
+        self._awake = AwakeTime(host, task.run)
         self._unknown_s = self._judge_at_s = 0.0
         """When `_judge` has first found a branch that can be woken from outside; its next time."""
         self._doubts: list[tuple[JournalStepEntry, str]] = []
@@ -639,9 +627,9 @@ class Replay:
         """At the function's timeout. Returns true if the driver now suspends the run."""
         if self.matcher.is_behind and not self.running and any(self.tree.paths().values()):
             self.block_if_behind(is_late=True)  # An earlier task has come further in its time.
-        self._is_overdue = self._awake_s is not None and self.open_waits > 0 and self._has_room
+        self._awake.is_overdue = bool(self._awake) and self.open_waits > 0 and self._has_room
         self.wake()
-        return self._is_overdue
+        return self._awake.is_overdue
 
     def cut_off(self) -> NoReturn:
         """Ends this branch of a sealed replay, and those that join it. The others may still have
@@ -706,8 +694,7 @@ class Replay:
             self.tree.plant(root)
         if self.journal.is_guarded:
             self._heed_stop()
-        self._active_s = now_s = self._loop.time()
-        self._renew_at_s = now_s + _AWAKE_SHARE * (self.journal.deadline_s - now_s)
+        self._awake.begin_task(self.journal.deadline_s)
         try:
             await asyncio.sleep(0)
             while self._ending is None:
@@ -726,8 +713,7 @@ class Replay:
                 self._timer.cancel()
             if self._alarm is not None:
                 self._alarm.cancel()
-            if self._awake_s is not None:
-                self._end_awake()
+            self._awake.end()
             if self.has_due_timeouts:
                 timers.expire_due(self)
             self._end_watch()
@@ -774,7 +760,7 @@ class Replay:
         self.task, self._slot = task, slot
         self._resting = self._ending = self._timer = self._alarm = None
         self._must_sync, self.tree.is_closed = must_read, False
-        self.unstored_s, self._has_retried, self._is_overdue = 0.0, False, False
+        self.unstored_s, self._has_retried = 0.0, False
         self._unknown_s = self._judge_at_s = 0.0
         self._note_turns()
 
@@ -817,7 +803,7 @@ class Replay:
         tree, now_s = self.tree, self._loop.time()
         is_held = self.failure or self.matcher.is_behind
         is_waiting = (self._waiting or tree.timeouts) and not (self._beginning or self._must_sync)
-        is_waiting = is_waiting and self._is_quiet(now_s)
+        is_waiting = is_waiting and (self._awake.is_quiet or self._is_leaving)
         is_due = now_s >= self._judge_at_s and not (self._ready or self.running)
         if not (is_due and (is_held or is_waiting) and self.may_search) or tree.has_timers():
             return BranchActivity.FOREIGN
@@ -827,11 +813,6 @@ class Replay:
         self._unknown_s = self._unknown_s or now_s
         self._judge_at_s = 2 * now_s - self._unknown_s + CHECKPOINT_S
         return BranchActivity.FOREIGN
-
-    def _is_quiet(self, now_s: float) -> bool:
-        is_crowded = self._awake_s is not None and self.task.run not in self.host.awake
-        until_s = min(self._active_s + self.host.quiet_s, self._renew_at_s)
-        return now_s >= until_s or is_crowded or self._is_leaving
 
     def exposed(self) -> list[Branch]:
         """The branches that something outside the run may wake, timers aside."""
@@ -865,7 +846,7 @@ class Replay:
         is_early = activity is BranchActivity.FOREIGN and self._ready and self._is_timeout_early()
         if self._unreadable is not None:
             await self._try_error(self._unreadable)
-        elif self._is_overdue and (
+        elif self._awake.is_overdue and (
             self._ready or self._beginning or not (is_idle and self._waiting)
         ):
             self.end(TaskOutcome(NextRunAction.RELEASE))
@@ -895,7 +876,9 @@ class Replay:
 
     async def _rest(self, activity: BranchActivity) -> None:
         """For a run that has nothing to do."""
+        expects_more = len(self.journal.receiving) > _RECEIVERS_MANY
         is_joined = activity is BranchActivity.JOINED
+        is_joined &= not expects_more or self._awake.is_quiet or self._is_leaving
         if self.tree.timeouts and (is_joined or self._is_leaving):
             timers.store_open(self, is_suspending=is_joined)
         if self.tree.is_closed or self._wait_for_operator():
@@ -904,39 +887,30 @@ class Replay:
             await self._listen()
         elif is_joined and not (self._beginning or self._is_paused):
             self._suspend()
-        elif self._is_leaving or (self.has_shared_state and self._is_awake_for(_SHARED_S)):
+        elif self._is_leaving or (self.has_shared_state and self._awake.has_lasted(_SHARED_S)):
             self.end(TaskOutcome(NextRunAction.RELEASE))
         elif self._may_stay_awake():
             self._slot.leave()  # The children that it waits for may need it.
             await self._listen(rests=True)
         else:
-            if self._is_overdue and not self.journal.has_woken:
+            if self._awake.is_overdue and not self.journal.has_woken:
                 self.warn(_OVERDUE)
             self.journal.wake_later(
-                b"awake at its timeout" if self._is_overdue else b"worker is full"
+                b"awake at its timeout" if self._awake.is_overdue else b"worker is full"
             )
             self.end(TaskOutcome(NextRunAction.WAIT, amount=self._least()))
 
     def _may_stay_awake(self) -> bool:
         """On a full worker, only until the next look."""
-        now_s = self._loop.time()
-        if self._awake_s is None:
-            self._awake_s = now_s
-            self.host.awake.add(self.task.run, now_s)
-        has_place = self.task.run in self.host.awake or not self._is_awake_for(_LOOK_S)
-        return (has_place and not self._is_overdue) or not self._has_room
+        awake = self._awake
+        awake.begin()
+        must_leave = awake.is_overdue or (awake.lacks_place and awake.has_lasted(_LOOK_S))
+        return not (must_leave and self._has_room)
 
     @property
     def _has_room(self) -> bool:
         """For a sleep of the worker's own."""
         return self.open_waits < WAITS_MAX and self.journal.count < self.journal.steps_max
-
-    def _is_awake_for(self, seconds: float) -> bool:
-        return self._awake_s is not None and self._loop.time() - self._awake_s >= seconds
-
-    def _end_awake(self) -> None:
-        self._awake_s = None
-        self.host.awake.discard(self.task.run)
 
     async def _serve_readers(self) -> None:
         """Late writes give the run back, unless a step is running."""
@@ -1001,11 +975,11 @@ class Replay:
         self.end(failure)
 
     async def _resume(self) -> None:
-        self._active_s = self._loop.time()
-        if self._awake_s is not None and self._ready and self._active_s > self._renew_at_s:
+        if self._ready and self._awake.needs_new_task:
             self.end(TaskOutcome(NextRunAction.RELEASE))
-        elif not self._slot.is_taken:
-            self._end_awake()
+            return
+        self._awake.end()
+        if not self._slot.is_taken:
             await self._slot.take()
         elif self._ready:
             turn, _, parked = heappop(self._ready)
