@@ -43,7 +43,7 @@ class Probe(Replay):
     def finish(self, step: NewStep, *, stored_first: bool = False) -> JournalStepEntry:
         return _ended(step) if self.found else super().finish(step)
 
-    async def _sync(self) -> None:
+    async def _sync(self, *, rests: bool = False) -> None:
         self._must_sync = False
 
     async def _wind_down(self, failure: TaskOutcome, activity: BranchActivity) -> None:

@@ -3,7 +3,7 @@
 import asyncio
 import sys
 from collections.abc import Coroutine
-from typing import Any
+from typing import Any, cast
 
 from flo.functions._runtime.durable.asyncio_internals import (
     awaited_by,
@@ -52,7 +52,7 @@ class Trial(Replay):
         return error is not None and (is_own or self.ends_run(error.__cause__))
 
     def expect_await(self, name: bytes, work: Coroutine[Any, Any, Any]) -> Coroutine[Any, Any, Any]:
-        if self.error is None or work.__name__ == "first":
+        if self.error is None or cast(Any, work).__name__ == "first":
             return work
         if (sys.exception() or self.branch().is_unwinding) and self.answers < _ANSWERS_MAX:
             self.answers += 1
@@ -70,7 +70,7 @@ class Trial(Replay):
         self.is_caught = None
         super().interrupt(ending)
 
-    async def _sync(self) -> None:
+    async def _sync(self, *, rests: bool = False) -> None:
         self._must_sync = False
 
     async def _wind_down(self, failure: TaskOutcome, activity: BranchActivity) -> None:
