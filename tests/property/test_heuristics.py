@@ -12,7 +12,7 @@ from tests.support.old_release import NoSuchCommitError
 from tests.support.prerequisites import require
 
 pytestmark = [
-    pytest.mark.parametrize("first", range(0, 240, 24)),
+    pytest.mark.parametrize("first", range(0, 240, 16)),
     pytest.mark.nightly(after=1),
     pytest.mark.filterwarnings("ignore:coroutine .* was never awaited"),
 ]
@@ -33,7 +33,7 @@ def releases(tmp_path_factory):
 
 
 def breaches(check, first, others=()):
-    trials = {seed: Trial(Program(seed), check, others) for seed in range(first, first + 24)}
+    trials = {seed: Trial(Program(seed), check, others) for seed in range(first, first + 16)}
     return {f"{check} {seed}": trial.breaches for seed, trial in trials.items() if trial.breaches}
 
 

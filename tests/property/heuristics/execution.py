@@ -180,9 +180,11 @@ async def _play(program, outcome, setting, until_s):
         await _stop(world.worker)
     status, details = await run.status(), await run.details()
     world.worker.kill()
-    outcome.state = "blocked" if status.blocked else "open" if not status.ended else status.state
+    # The status shows no block while a worker tries the run again.
+    blocks = [it.detail for it in details.notes if it.kind == "blocked"]
+    outcome.state = status.state if status.ended else "blocked" if blocks else "open"
     outcome.result = json.loads(details.output) if status.state == "completed" else None
-    outcome.reason, outcome.run = status.blocked or status.error, run._run
+    outcome.reason, outcome.run = status.error or blocks[-1:], run._run
     outcome.steps = [f"{it.id} {it.status} {it.output[:60]}" for it in details.steps]
     outcome.errors += map(repr, world.errors)
     outcome.now_s, outcome.level = world.loop.time(), world.partitions[0].replica.level

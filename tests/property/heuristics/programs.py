@@ -170,7 +170,7 @@ seen = 0 if task.exception() else task.result()"""
     "hangs once": Kind("seen = await asyncio.wait_for(ctx.step(shop.hang_once, {n}), 1)", "1"),
 }
 _INNER = [name for name, kind in KINDS.items() if "{a}" in kind.text]
-_PLAIN = ["step", "call", "sleep", "receive", "receive"] * 4
+_PLAIN = ["step", "call", "sleep", "receive", "receive", "late step", "late wait"] * 4
 
 
 class Program:
