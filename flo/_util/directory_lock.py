@@ -2,7 +2,6 @@
 may not reach other machines. `cluster/storage/DESIGN.md` has the rule and its reasons."""
 
 import errno
-import fcntl
 import logging
 import os
 import socket
@@ -14,7 +13,10 @@ from pathlib import Path
 from threading import Event, Lock, Thread
 
 from flo._util.forks import forget, keep_from_children
-from flo._util.system import file_system_of, read_boot_id, sync_data
+from flo._util.system import IS_POSIX, file_system_of, read_boot_id, sync_data
+
+if IS_POSIX:
+    import fcntl
 
 LOCK_FILE = "lock"
 POLL_S, REFRESH_S, OVERDUE_S, EXPIRY_S = 0.1, 1.0, 5.0, 10.0
