@@ -29,8 +29,8 @@ READS_LARGE: Final = b"@flo.large=true"
 """The label of a take whose worker knows the higher limits."""
 ORDERS_MESSAGES: Final = b"@flo.ordered=true"
 """The label of a take whose worker reports its activity."""
-RESTING, HANDLING, HANDLED = b"resting", b"handling", b"handled"
-"""A checkpoint's output: no step executes, the latest message's reader does, or only others do."""
+RESTING, EXECUTING = b"resting", b"executing"
+"""The output of a checkpoint that asks for a held message: whether steps execute."""
 WAITS_MAX: Final = 1000
 """Open waits of a run."""
 MESSAGES_MAX: Final = 1000

@@ -16,7 +16,7 @@ from tests.property.sagas.world import World, simulate
 
 TIMEOUT_S = 300
 WAITS = ("first", "sleep", "timeout", "asyncio.timeout", "asyncio.wait")
-HANDLERS = ("none", "step", "two steps", "task", "queue")
+HANDLERS = ("none", "none", "step", "two steps", "task", "queue")
 SENDERS = ("one at a time", "before the start", "during an outage", "around an import")
 
 
@@ -32,8 +32,8 @@ class Program:
         self.listeners = []
         for own in [names[at::count] for count in [rng.randint(1, 3)] for at in range(count)]:
             handler = rng.choice(HANDLERS)
-            # A wait for a new name beside an executing step may interrupt it, and is not held.
-            turns = 1 if handler in ("task", "queue") else rng.randint(1, 2)
+            # A message that was passed over holds back nothing while steps execute.
+            turns = rng.randint(1, 2) if handler == "none" else 1
             cycle = [rng.sample(own, rng.randint(1, len(own))) for _ in range(turns)]
             self.listeners.append((cycle, rng.choice(WAITS), handler))
         self.has_ticker, self.is_awake = rng.random() < 0.3, rng.random() < 0.2
@@ -126,7 +126,7 @@ async def play(program, rng, sender):
         world.worker.kill()
     run = await world.start(program.main, [])
     await asyncio.sleep(2)
-    is_live = sender in ("one at a time", "in a burst")
+    is_live = sender == "one at a time"
     if not is_live:
         world.worker.kill()
     for message in program.messages:
@@ -151,12 +151,11 @@ async def play(program, rng, sender):
 
 def breach_of(seed):
     program = Program(rng := Random(seed))
-    has_cycles = any(len(cycle) > 1 for cycle, *_ in program.listeners)
-    for sender in (SENDERS[0], rng.choice(SENDERS[1:]), *([] if has_cycles else ["in a burst"])):
+    for sender in (SENDERS[0], rng.choice(SENDERS[1:])):
         log, expected = simulate(play(program, rng, sender), rng), program.expected()
         while log and "timeout" in log[-1]:  # After the last message they are due.
             log.pop()
-        if sender == "in a burst":  # A message may come while another one is being handled.
+        if sender != "one at a time":  # A message may come while another one is being handled.
             log, expected = ([it for it in each if "got" in it] for each in (log, expected))
         if log != expected:
             return f"seed {seed}, sent {sender}: {log}, not {expected}; {vars(program)}"

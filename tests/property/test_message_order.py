@@ -4,6 +4,7 @@ all tasks rest."""
 import asyncio
 import json
 import logging
+from functools import partial
 from random import Random
 
 import pytest
@@ -42,10 +43,9 @@ async def listeners(ctx: Context) -> list[str]:
 
     async def listen(name):
         while True:
-            message = await ctx.receive(name)
+            seen.append(await ctx.receive(name))
             if name == "add":
                 await ctx.step(asyncio.sleep, 0.06)
-            seen.append(message)
 
     tasks = [asyncio.create_task(listen(name)) for name in ("remove", "add")]
     await ctx.step(asyncio.sleep, 0.09)
@@ -59,6 +59,23 @@ async def listeners(ctx: Context) -> list[str]:
 async def chat(ctx: Context) -> str:
     await ctx.receive("prompt")
     return await ctx.first(ctx.step(asyncio.sleep, 1e6), ctx.receive("stop"))
+
+
+@app.function()
+async def job(ctx: Context) -> str:
+    async def work():
+        await ctx.receive("start")
+        await ctx.step(asyncio.sleep, 1e6)
+
+    return await ctx.first(work(), ctx.receive("stop"))
+
+
+@app.function()
+async def batch(ctx: Context) -> list[str]:
+    async with asyncio.timeout(1.5):
+        work = partial(ctx.step, asyncio.sleep, 0.5)
+        tasks = [asyncio.create_task(work(await ctx.receive("m"))) for _ in range(4)]
+        return await asyncio.gather(*tasks)
 
 
 @app.function()
@@ -130,7 +147,9 @@ BACKLOGS = [
     pytest.param(cart, CART, CART, id="first"),
     pytest.param(cart, ["junk", *CART], CART, id="a message that nobody awaits"),
     pytest.param(listeners, CART, CART, id="listeners beside a step"),
-    pytest.param(chat, ["prompt", "prompt", "stop"], "stop", id="a new name interrupts a step"),
+    pytest.param(chat, ["prompt", "junk", "stop"], "stop", id="a new name interrupts a step"),
+    pytest.param(job, ["start", "stop"], "stop", id="the next message interrupts a step"),
+    pytest.param(batch, ["m"] * 4, ["m"] * 4, id="handlers run side by side"),
     pytest.param(poller, ["b", "a"], ["a", "b"], id="a run that never rests"),
     pytest.param(drains, list("aabab"), list("aabab"), id="timeouts of 0"),
 ]
@@ -199,6 +218,16 @@ async def test_an_export_in_small_pages_keeps_the_order():
         await run.send(name, name if name == "checkout" else name + " " * 200_000)
     world.move(room=1)
     assert [each.strip() for each in await result_of(world, run)] == CART
+
+
+@simulated
+async def test_a_second_click_does_not_hold_back_a_stop():
+    world = World(Random(0), app, lambda: 0.1)
+    run = await world.start(job)
+    for name in ("start", "start", "stop"):
+        await asyncio.sleep(0.5)
+        await run.send(name, name)
+    assert (await world.end_of(run)).state == "completed"
 
 
 @simulated

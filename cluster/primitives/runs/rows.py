@@ -69,7 +69,7 @@ RESTART: Final = b"\x0e"
 UNSEEN: Final = b"\x0f"
 """task, report, the steps that have got a message with that report or after it"""
 DELIVERY: Final = b"\x10"
-"""of an ordered run's latest message: time, step, place, held digests, whether a task was busy"""
+"""of an ordered run's latest message: time, step, place, digests of the awaited names"""
 
 Row: TypeAlias = tuple[Any, ...]
 NO_END: Final[Row] = (b"", b"", b"")

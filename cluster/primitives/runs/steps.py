@@ -10,10 +10,10 @@ from cluster.primitives.runs.announcing import announce_step
 from cluster.primitives.runs.hints import FAILURES_MIN, attempt_of
 from cluster.primitives.runs.layouts import LEAVE
 from cluster.primitives.runs.moves import enlarge, move
-from cluster.primitives.runs.record import HELD, LARGE, OUTSIDE, READY, WAITING, Run
+from cluster.primitives.runs.record import LARGE, OUTSIDE, READY, WAITING, Run
 from flo.wire.messages.engine_terms import decode_listen
 from flo.wire.messages.run_sagas import FINISHED, ROLLBACK, ROLLED_BACK, RUNNING, UNDO
-from flo.wire.run_terms import DATA_BYTES_MAX, HANDLED, RESTING, STEPS_MAX, StepKind, StepStatus
+from flo.wire.run_terms import DATA_BYTES_MAX, RESTING, STEPS_MAX, StepKind, StepStatus
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -130,15 +130,15 @@ def offer(context: Context, run: Run, activity: bytes = b"") -> bool:
     if not (held := held_messages(txn, run) if rests or activity else []):
         return False
     place, wait = held[0]
-    since_ms, _, _, names, was_busy = rows.get(txn, run, rows.DELIVERY) or (0, 0, b"", (), False)
-    if place[1:17] in names:
-        is_live = int.from_bytes(place[25:], "big") > max(since_ms, run.taken_ms)
-        first = next(each for each in rows.first_messages(txn, run) if each[1:17] in names)
-        if place != first or not (is_live or (was_busy and activity == HANDLED)):
+    _, _, latest, names = rows.get(txn, run, rows.DELIVERY) or (0, 0, b"", ())
+    for earlier in rows.first_messages(txn, run):
+        is_untried = place[1:17] in names and earlier[17:] > latest[17:]
+        may_be_awaited = earlier[1:17] in names or is_untried
+        is_backlog = int.from_bytes(earlier[25:], "big") <= run.taken_ms
+        if earlier[17:] < place[17:] and may_be_awaited and is_backlog:
             return False
     names = sorted({*names, *[at[1:17] for at, _ in rows.scan(txn, run, rows.RECEIVER)]})
-    is_busy = run.state == HELD and not rests
-    rows.put(txn, run, rows.DELIVERY, (context.stamp_ms, wait.number, place, names, is_busy))
+    rows.put(txn, run, rows.DELIVERY, (context.stamp_ms, wait.number, place, names))
     _deliver(context, run, wait, place)
     wake(context, run)
     return True

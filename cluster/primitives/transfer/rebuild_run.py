@@ -156,4 +156,4 @@ def _write_messages(context: Context, run: Run, whole: AssembledExportedRun) -> 
             at = number.to_bytes(8, "big") if run.is_ordered else b""
             steps.keep_message(context, run, name, data, at)
     if run.is_ordered and (names := [at[1:17] for at in rows.first_messages(context.txn, run)]):
-        rows.put(context.txn, run, rows.DELIVERY, (context.stamp_ms, -1, b"", names, False))
+        rows.put(context.txn, run, rows.DELIVERY, (context.stamp_ms, -1, b"", names))

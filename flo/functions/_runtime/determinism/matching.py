@@ -31,6 +31,8 @@ class ReplayMismatch(NamedTuple):
     """False if the code asks for nothing in the stored step's place."""
     is_of_arguments: bool = False
     """Only they differ."""
+    is_repeated: bool = False
+    """Another task asks for the stored step."""
 
 
 class StepMatcher:
@@ -75,7 +77,7 @@ class StepMatcher:
             f"the run has stored {self._describe(entry)}, and the code asks for such a step in"
             " another task, which matches no single stored task"
         )
-        return ReplayMismatch(UNASKED, entry.number or 0, text)
+        return ReplayMismatch(UNASKED, entry.number or 0, text, is_repeated=True)
 
     def lags_behind(self, end: JournalStepEntry) -> bool:
         """Whether the code has yet to ask for a step that had begun before this end."""
@@ -166,7 +168,7 @@ class StepMatcher:
         effect = (
             "returns its stored result to the code"
             if mismatch.family == DIFFERS
-            else "lets the code continue"
+            else "lets the code continue" + " and repeat the stored steps" * mismatch.is_repeated
         )
         command = f"flo run accept {format_id(self._run)}"
         for_all = f" accept changed arguments for the whole run with `{command} --arguments`,"

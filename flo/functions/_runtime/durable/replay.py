@@ -38,8 +38,7 @@ from flo.wire.messages.run import NewStep, RunDetails, RunHistoryEntry, Step, Ta
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.run_sagas import WIND_DOWN_STEPS
 from flo.wire.run_terms import (
-    HANDLED,
-    HANDLING,
+    EXECUTING,
     LARGE_STEPS_MAX,
     RESTING,
     STEPS_MAX,
@@ -189,7 +188,6 @@ class Replay:
         "matcher",
         "policy",
         "probe",
-        "reader",
         "refusal",
         "run_trial",
         "running",
@@ -253,8 +251,6 @@ class Replay:
         self.refusal: ValidationError | None = None
         """Why a strict run fails without a rollback."""
         self.has_received = False
-        self.reader: Branch | None = None
-        """It has received the latest message."""
         self._told: object = None
         """The state for which `_listen` has last asked for a held message."""
         self.has_shared_state = False
@@ -1058,9 +1054,7 @@ class Replay:
         """Tells the cluster whether the run is ready for a message that it holds."""
         if not (self.journal.unread and (rests or self.running or self.unstored_s)) or self._ready:
             return GO_ON
-        idle = (it.branch for it in self._waiting if it.entries[0].step.status == StepStatus.OPEN)
-        busy = HANDLING if self.reader and self.reader.task and self.reader not in idle else HANDLED
-        return GO_ON._replace(output=RESTING if rests else busy, amount=self.journal.unread[0])
+        return GO_ON._replace(output=RESTING if rests else EXECUTING, amount=self.journal.unread[0])
 
     def _note_turns(self) -> None:
         """Makes the branches ready whose waits are over."""

@@ -428,7 +428,6 @@ async def _next_message(replay: Replay, new: NewStep) -> tuple[JournalStepEntry,
     finally:
         if not replay.tree.is_closed:  # Else the last report still needs it.
             replay.journal.receiving.remove(entry)
-    replay.reader = current.get()
     has_failed = replay.failure and not (replay.is_sealed or replay.journal.is_stopped)
     progress = replay.journal.progress
     if has_failed and entry.step.status == _DONE and not (progress and progress.after(entry)):

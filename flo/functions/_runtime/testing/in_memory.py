@@ -31,7 +31,6 @@ from flo.wire.messages.run_output import RunOutputAppend
 from flo.wire.messages.run_sagas import COMPENSATES, ROLLBACK, SagaAbortState, encode_stop
 from flo.wire.run_terms import (
     BLOCKED,
-    HANDLED,
     RESTING,
     WAITS_MAX,
     NextRunAction,
@@ -61,7 +60,9 @@ class InMemoryRun:
         self.pages: dict[tuple[bytes, bytes], wire.RunHistoryEntry] = {}
         """The notes with marks, by kind and place."""
         self.messages: list[tuple[bytes, bytes]] = []
-        self.held: dict[bytes, bool] = {}
+        self.held: set[bytes] = set()
+        self.passed = 0
+        """So many messages came before the latest one that was delivered."""
         self.order = self.shown = self.failures = self.blocks = 0
         self.output = self.memo = b""
         self.continuations = 0
@@ -124,14 +125,16 @@ class InMemoryRun:
         self.state, self.due_ms = RunState.DELAYED, now_ms
 
     def offer(self, activity: bytes) -> None:
-        """As the cluster does. `held` has the names, and whether a task was busy."""
-        self.held = {} if activity == RESTING else self.held
+        """As the cluster does. `held` has the names that were awaited since the last rest."""
+        self.held = set() if activity == RESTING else self.held
         waits = {self.steps[n].name: n for n in self.open[::-1] if self.steps[n].kind == _RECEIVE}
-        name, data = next((it for it in self.messages if it[0] in waits), (b"", b""))
-        if name and (name not in self.held or (self.held[name] and activity == HANDLED)):
-            self.held |= dict.fromkeys(waits, activity != RESTING)
-            self.messages.remove((name, data))
-            self.end_step(waits[name], StepStatus.DONE, data)
+        names = [name for name, _ in self.messages]
+        at = next((at for at, name in enumerate(names) if name in waits), None)
+        if at is None:
+            return
+        if self.held.isdisjoint(names[:at]) and (at <= self.passed or names[at] not in self.held):
+            self.held, self.passed = self.held | waits.keys(), at
+            self.end_step(waits[names[at]], StepStatus.DONE, self.messages.pop(at)[1])
 
     def end_step(self, number: int, status: int, output: bytes = b"") -> None:
         self.order += 1
