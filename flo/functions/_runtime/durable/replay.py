@@ -1054,6 +1054,8 @@ class Replay:
         """Tells the cluster whether the run is ready for a message that it holds."""
         if not (self.journal.unread and (rests or self.running or self.unstored_s)) or self._ready:
             return GO_ON
+        if any(it.entries[0].step.kind == StepKind.VALUE for it in self._waiting):
+            return GO_ON  # A branch only waits for this checkpoint, as in `ctx.first`.
         return GO_ON._replace(output=RESTING if rests else EXECUTING, amount=self.journal.unread[0])
 
     def _note_turns(self) -> None:
