@@ -151,6 +151,23 @@ async def test_staying_awake_uses_neither_the_timeout_nor_an_attempt(app, way, s
     assert (len(calls), notes) == (1, ["warning"] * (sent_s > 4))
 
 
+@pytest.mark.parametrize("timeout", [4, 20])
+@simulated
+async def test_a_loop_of_timeouts_that_are_not_durable_gets_its_message(timeout):
+    app = App("shop", edition=1)
+
+    @app.function(timeout=timeout)
+    async def poll(ctx: Context) -> str:
+        while True:
+            with suppress(TimeoutError):
+                return await asyncio.wait_for(ctx.receive("approval"), 1)
+
+    world, run = await start(app, poll)
+    await asyncio.sleep(2.5)
+    await run.send("approval", "yes")
+    assert await result(world, run) == "yes"
+
+
 @simulated
 async def test_a_run_without_a_durable_wait_still_times_out(app):
     @app.function(timeout=4, attempts=1)
@@ -283,6 +300,26 @@ def test_a_wrong_type_is_skipped_only_if_its_error_would_end_the_run(app, code):
     code.__annotations__.setdefault("ctx", Context)
     got = flo.testing.run(app.function(code), messages=[("n", "one"), ("n", 2)])
     assert got == (-1 if "handles" in code.__name__ else 2)
+
+
+@pytest.mark.parametrize("has_step", [False, True])
+@simulated
+async def test_a_handler_for_this_error_may_end_the_run(app, has_step):
+    effects = []
+
+    @app.function
+    async def form(ctx: Context) -> int:
+        try:
+            return await asks(ctx)
+        except RECOVERABLE as error:
+            if not has_step:
+                raise NonRetryableError("refused") from error
+            await ctx.step(effects.append, "locked")
+            raise
+
+    world, run = await start(app, form)
+    await run.send("n", "one")
+    assert ((await world.end_of(run)).state, effects) == ("failed", ["locked"] * has_step)
 
 
 @simulated
@@ -428,6 +465,7 @@ async def test_the_task_of_wait_for_counts_as_its_parent(monkeypatch, edition, h
         await ctx.step(shop.charge, 0)
         for order in (1, 2):
             await wait_for(pay(order), 600)
+        await pay(4)
         await ctx.receive("go")
         await wait_for(pay(3), 600)
         await ctx.receive("go")
@@ -439,7 +477,7 @@ async def test_the_task_of_wait_for_counts_as_its_parent(monkeypatch, edition, h
         monkeypatch.setattr(renamed_tasks, "_WAIT_FOR_HAS_TASK", has_task)
         status = await shop.deploy(world, run)
         assert shop.charges[3]
-    assert (status.state, shop.charges) == ("completed", dict.fromkeys(range(4), 1))
+    assert (status.state, shop.charges) == ("completed", dict.fromkeys(range(5), 1))
 
 
 # --- timeouts that are not durable ---

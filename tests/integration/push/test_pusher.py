@@ -9,7 +9,7 @@ from starlette.responses import JSONResponse
 from cluster.engine.engine import Engine
 from cluster.engine.push import pusher
 from cluster.testing import ClockedNode
-from flo import App
+from flo import App, current_run
 from flo.functions._store import leases
 from flo.functions._store.endpoints import endpoint_of
 from flo.wire.messages.run import RunTaskPoll
@@ -197,17 +197,17 @@ async def test_an_engine_that_ends_before_the_call_arrives_costs_no_attempt(
 async def test_a_refusal_in_an_endpoint_costs_no_attempt(client, port):
     app = App(edition=2)
 
-    @app.function(attempts=1)
+    @app.function(attempts=2)
     async def job() -> str:
         try:
             await client.queue.enqueue("out", b"second")
         finally:
             await client.queue.set_limits("out", max_messages=0)
-        return "done"
+        return f"attempt {current_run().attempt}"
 
     await client.queue.set_limits("out", max_messages=1)
     await client.queue.enqueue("out", b"first")
     endpoint = client.new_endpoint(app, url=port.url, unsigned=True)
     async with port.serving(endpoint), endpoint.lifespan():
         await endpoint.announce()
-        assert await (await client.start("job")).result(PATIENCE_S) == "done"
+        assert await (await client.start("job")).result(PATIENCE_S) == "attempt 1"

@@ -223,10 +223,10 @@ class BranchTree:
         while self.timers and next(reversed(self.timers.values())).cancelled():
             self.timers.popitem()
 
-    def has_timers(self) -> bool:
+    def has_timers(self, *, polls: bool = True) -> bool:
         """Those that no step can stand for."""
         self.prune_timers()
-        return bool(self.timers) or self.is_polling
+        return bool(self.timers) or (polls and self.is_polling)
 
     @property
     def is_polling(self) -> bool:

@@ -971,7 +971,9 @@ class Replay:
         self.end(failure)
 
     async def _resume(self) -> None:
-        if self._ready and self._awake.needs_new_task:
+        # A replay would set the loop's timers anew, and must get to see the ends that it has found.
+        is_news = self._awake.needs_new_task and any(t > self.task.order for t, *_ in self._ready)
+        if is_news and not self.tree.has_timers(polls=False):
             self.end(TaskOutcome(NextRunAction.RELEASE))
             return
         self._awake.end()

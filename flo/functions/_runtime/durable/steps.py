@@ -23,7 +23,7 @@ from flo.exceptions import (
 )
 from flo.functions._runtime.determinism.fingerprints import mark_of_values
 from flo.functions._runtime.durable import children, cut_code, map_limits, refusals
-from flo.functions._runtime.durable.branches import current
+from flo.functions._runtime.durable.branches import Branch, current
 from flo.functions._runtime.durable.replay import Replay
 from flo.functions._runtime.interruption.time_limits import TIMEOUT_ERROR, limited
 from flo.functions._runtime.task import stored_defaults
@@ -103,15 +103,31 @@ def place_of(
     prefixed, encoded, number = _spelled(kind, name)
     branch, stored = replay.named_branch(), replay.journal.stored
     place = build(StepHeader, (branch.next_id(prefixed), encoded, number))
-    if place.id in stored:
+    if is_stored := place.id in stored:
         branch.has_timeout = False
-    elif stored and replay.matcher.renamed and not replay.tree.is_closed:
-        # The path is the seed of `ctx.random`.
-        digest = None if branch.random else replay.matcher.digest_of(mark)
-        replay.matcher.renamed.note(place.id, encoded, digest, branch.origin, replay.tree.shown)
+    if stored and (branch.origin.is_timeout or not is_stored) and not replay.tree.is_closed:
+        place = _among_tasks(replay, branch, place, mark)
     if mark is not None:
         replay.ask(place.id, mark)
     return place
+
+
+def _among_tasks(
+    replay: Replay, branch: Branch, place: StepHeader, mark: StepFingerprint | None
+) -> StepHeader:
+    """Notes a step that another task may have stored. Without the task of a `wait_for`, it may have
+    the id of a later step of the caller, and then gets another one."""
+    renamed, new = replay.matcher.renamed, place
+    # The path is the seed of `ctx.random`.
+    digest = None if branch.random else replay.matcher.digest_of(mark)
+    if entry := replay.journal.stored.get(place.id):
+        stored = replay.journal.marks.get(entry.number or 0)
+        if stored is None or digest in (None, stored.digest):
+            return place
+        new = place._replace(id=place.id + b"?")
+    if renamed is not None:
+        renamed.note(new.id, new.name, digest, branch.origin, replay.tree.shown)
+    return new if entry and renamed and renamed.may_repeat and new.id in renamed.new_ids else place
 
 
 @lru_cache(maxsize=1024)

@@ -2,8 +2,8 @@
 
 import asyncio
 import sys
-from collections.abc import Coroutine
-from typing import Any, cast
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, NamedTuple, cast
 
 from flo.functions._runtime.durable.asyncio_internals import (
     awaited_by,
@@ -21,6 +21,28 @@ _ANSWERS_MAX = 100
 """Then the code is taken to loop inside its handler."""
 
 
+class Outcome(NamedTuple):
+    is_caught: bool | None
+    """None if that is not known."""
+    answers: int
+    is_replaced: bool
+    """The function has failed with another error."""
+
+
+async def is_handled(run: Callable[[object, Exception | None], Awaitable[Outcome]]) -> bool | None:
+    """`run` makes a trial with an answer, and perhaps a substitute for the error.
+
+    Code that fails handles the error all the same if it does something else for another exception,
+    unlike a `finally` block, or if another answer lets it go on.
+    """
+    first = await run(True, None)
+    if first.is_caught is not False or not (first.answers or first.is_replaced):
+        return first.is_caught
+    if await run(True, Exception("a trial of a message's error")) != first:
+        return True
+    return bool(first.answers) and (await run(None, None)).is_caught
+
+
 class Trial(Replay):
     """A sealed replay that reports nothing, and ends with one wait, which raises its error.
 
@@ -28,7 +50,8 @@ class Trial(Replay):
     to the end of its `except` and `finally` blocks.
     """
 
-    def prepare(self, live: Replay, number: int | None, answer: object) -> None:
+    def prepare(self, live: Replay, number: int, answer: object, error: Exception | None) -> None:
+        self._substitute = error
         self._number, self._answer, self.handled = number, answer, live.handled
         self.is_sealed, self.failure = True, TaskOutcome(NextRunAction.FAIL)
         self.error: BaseException | None = None
@@ -41,15 +64,21 @@ class Trial(Replay):
     async def handles(self, entry: JournalStepEntry, error: BaseException) -> bool:
         if entry.number != self._number:
             return self.handled.get(entry.number, True)
-        self.error, self._tasks, self.is_caught = error, list(self.tree.branches), True
-        return True
+        self.error, self._tasks = self._substitute or error, list(self.tree.branches)
+        self.is_caught = True
+        raise self.error
 
-    def ends_run(self, error: BaseException | None) -> bool:
+    def outcome(self, error: BaseException | None) -> Outcome:
+        """`error` is that of the function."""
+        is_replaced = error not in (None, self.error) and not isinstance(error, BaseExceptionGroup)
+        return Outcome(self.is_caught and not self._ends_run(error), self.answers, is_replaced)
+
+    def _ends_run(self, error: BaseException | None) -> bool:
         """Whether the function has failed by the wait's error, and not by an answer."""
         if isinstance(error, BaseExceptionGroup):
-            return any(map(self.ends_run, error.exceptions))
+            return any(map(self._ends_run, error.exceptions))
         is_own = error is self.error or not self.answers
-        return error is not None and (is_own or self.ends_run(error.__cause__))
+        return error is not None and (is_own or self._ends_run(error.__cause__))
 
     def expect_await(self, name: bytes, work: Coroutine[Any, Any, Any]) -> Coroutine[Any, Any, Any]:
         if self.error is None or cast(Any, work).__name__ == "first":

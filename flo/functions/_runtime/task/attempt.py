@@ -27,7 +27,7 @@ from flo.functions import blocking
 from flo.functions._history.calls import read_notes
 from flo.functions._runtime.determinism.progress import is_work, without_wind_down
 from flo.functions._runtime.determinism.renamed_tasks import RenamedTasks
-from flo.functions._runtime.durable import operator_waits, refusals, rollback, saga, timers
+from flo.functions._runtime.durable import operator_waits, refusals, rollback, saga, timers, trial
 from flo.functions._runtime.durable.probe import Probe
 from flo.functions._runtime.durable.replay import Replay
 from flo.functions._runtime.durable.steps import StepOptions, backoff_ms, is_permanent
@@ -675,28 +675,27 @@ class FunctionRunAttempt:
         return probe
 
     async def _handles(self, replay: Replay, entry: JournalStepEntry) -> bool | None:
-        """The code may branch on what an operation returns in its handler, so both ways count."""
         read = partial(self._host.gateway.steps, self.task.run, (), self._journal.count)
-        steps = await insist(read)
         limit_ms = _SEALED_MS + round(1000 * (monotonic() - self.timeouts.began_at))
-        for answer in (True, None):
-            other, trial = self._second_replay(Trial, replay, steps, steps[entry.number or 0].order)
-            other._scope.replay, other._scope.trigger = trial, self._scope.trigger
-            trial.prepare(replay, entry.number, answer)
+        steps, number = await insist(read), entry.number or 0
+
+        async def run(answer: object, substitute: Exception | None) -> trial.Outcome:
+            other, second = self._second_replay(Trial, replay, steps, steps[number].order)
+            other._scope.replay, other._scope.trigger = second, self._scope.trigger
+            second.prepare(replay, number, answer, substitute)
             outer = running.get()
             try:
                 other.enter()
-                await other._replay_code(trial, is_resumed=False, sealed_ms=limit_ms)
-                is_handled = trial.is_caught and not trial.ends_run(other.error)
+                await other._replay_code(second, is_resumed=False, sealed_ms=limit_ms)
+                return second.outcome(other.error)
             finally:
                 self._scope.handler.open()
                 running.set(outer)
-                other.error = trial.error = None
-                await other._clean_up(trial)
+                other.error = second.error = None
+                await other._clean_up(second)
                 other._scope.close()
-            if is_handled is not False or not trial.answers:
-                break
-        return is_handled
+
+        return await trial.is_handled(run)
 
     def _second_replay(
         self, kind: type[_R], replay: Replay, steps: Sequence[Step], order: int
