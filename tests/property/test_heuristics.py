@@ -13,6 +13,7 @@ from tests.support.prerequisites import require
 
 pytestmark = [
     pytest.mark.parametrize("first", range(0, 240, 16)),
+    pytest.mark.extended,
     pytest.mark.nightly(after=1),
     pytest.mark.filterwarnings("ignore:coroutine .* was never awaited"),
 ]
@@ -48,11 +49,9 @@ def test_so_has_a_run_that_another_python_resumes(first):
         assert not breaches("python", first, [other])
 
 
-@pytest.mark.extended
 def test_every_difference_from_a_released_worker_is_listed(releases, first):
     assert not breaches("releases", first, releases)
 
 
-@pytest.mark.extended
 def test_the_run_of_a_released_worker_continues(releases, first):
     assert not breaches("upgrade", first, releases)
