@@ -55,7 +55,7 @@ class QueueSource:
                 space,
                 name,
             ):
-                self.attempts = cast(int, rows[0][export.QUEUE_ATTEMPTS_AT])
+                self.attempts = cast(int, rows[0][export.QUEUE_MAX_ATTEMPTS_AT])
         self._read_at_s = asyncio.get_running_loop().time()
 
     async def take(
